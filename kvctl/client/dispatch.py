@@ -59,6 +59,8 @@ class Dispatcher:
         """`dc` is the client's data center. Raises `InvalidRequestError` if it is unknown."""
         self.cluster_id = config.cluster_id
         self._skew_s = config.timing.clock_skew_ms / 1000
+        self._full_attempt_s = config.timing.replica_timeout_ms / 1000 + self._skew_s
+        """The length of an attempt in which a write can use the whole replica timeout."""
         self._retry_window_ms = config.timing.retry_window_ms - config.timing.clock_skew_ms
         self.environment = environment
         self.monotonic = environment.monotonic
@@ -84,7 +86,7 @@ class Dispatcher:
 
     def send_read(self, request: ClientGet, node: str, now: float) -> PendingRead:
         """Queue a copy of a read for one node. It never times out, so `discard` it eventually."""
-        request = replace(request, id=self.next_id())
+        request = replace(request, id=self.next_id(), may_redirect=False)
         pending = PendingRead(cast(Driver, self), request, request.key, now, inf, inf, node)
         self._in_flight[request.id] = pending
         self._assign(pending, now)
@@ -115,11 +117,17 @@ class Dispatcher:
             self._on_no_node(pending, now)
             return
         pending.node = connection.name
+        if connection.name in pending.redirected_by:  # No better node is left.
+            pending.forbid_redirects()
         if self.router.detours.is_active:
             self.router.detours.pin(pending)
         if pending.quorum_before:
             pending.restore_quorum()
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+        if pending.redirected_by and pending.attempt_ends - now < self._full_attempt_s:
+            # Slow redirects have used up the time for a retry. An attempt that is too short for
+            # the replicas would only make the outcome of a write unknown.
+            pending.begin_last_attempt(now, self.clock)
         connection.unsent.append(pending)
 
     def _on_no_node(self, pending: Pending, now: float) -> None:

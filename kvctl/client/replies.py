@@ -14,6 +14,7 @@ from kvctl_node.protocol.client_messages import (
     ClientDescribe,
     ClientReply,
     Failed,
+    FailureCause,
     GetDone,
     PutsDone,
 )
@@ -78,7 +79,7 @@ class ReplyHandler(Dispatcher):
             if self._fences.is_lifted_by(connection.name, request_id, reply):
                 self._lift_fence(request_id, now)
             return
-        if connection.silent and _proves_responsive(connection, pending):
+        if connection.silent and _proves_responsive(connection, pending, reply):
             connection.recovered_at = now
             connection.mark_responsive()
         if type(reply) in pending.answer:
@@ -117,6 +118,9 @@ class ReplyHandler(Dispatcher):
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
             return  # This responds to an earlier attempt.
+        if failed.redirect:
+            self._on_redirect(pending, now)
+            return
         if failed.n and pending.quorum_name is not None:  # N has shrunk since the last refresh.
             connection = self.router.current_connection(pending)
             if connection is not None and pending.lower_quorum(failed.n):
@@ -151,6 +155,14 @@ class ReplyHandler(Dispatcher):
                 return
         self._fail(pending, rejection_error(pending, failed), now)
 
+    def _on_redirect(self, pending: Pending, now: float) -> None:
+        """Send a request that a slow node did not execute to the next best node."""
+        if pending.may_redirect:  # Otherwise, this responds to an earlier attempt.
+            assert pending.node is not None
+            self._dequeue(pending)
+            pending.redirected_by = (*pending.redirected_by, pending.node)
+            self._assign(pending, now)
+
     def _on_key_busy(self, pending: Pending, failed: Failed, now: float) -> None:
         """Spend the rest of the timeout in the same node's queue for a linearizable key.
 
@@ -181,10 +193,16 @@ class ReplyHandler(Dispatcher):
         return pending.is_valid_at(wall_ms, skew_ms=int(self._skew_s * 1000))
 
 
-def _proves_responsive(connection: Connection, pending: Pending) -> bool:
+def _proves_responsive(connection: Connection, pending: Pending, reply: ClientReply) -> bool:
     """Return whether a response to `pending` shows that the node serves data requests in time.
 
     The reads of `slow_nodes` are left out. They never time out, so a response can be very late.
     """
-    is_own_read = type(pending) is PendingRead
-    return pending.is_data_request and not is_own_read and connection.name not in pending.late
+    if type(pending) is PendingRead:
+        return False
+    if type(reply) is Failed:
+        # Only a probe is meant to arrive after its deadline.
+        was_delayed = reply.cause == FailureCause.DEADLINE_EXCEEDED and bool(pending.key)
+        if was_delayed or reply.redirect:
+            return False
+    return pending.is_data_request and connection.name not in pending.late

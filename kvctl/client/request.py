@@ -155,6 +155,8 @@ class Pending(msgspec.Struct, eq=False):
     """R or W before it was lowered for the current node, or 0 if it was not lowered."""
     awaits_restart: bool = False
     """Whether this write found no available node while an eligible one was stopping."""
+    redirected_by: tuple[str, ...] = ()
+    """Slow nodes that sent this request elsewhere."""
     failover_dc: str | None = None
     """The remote data center that provided this request's local quorum, if any."""
 
@@ -186,6 +188,15 @@ class Pending(msgspec.Struct, eq=False):
     def allow_forwarding(self) -> None:
         """Allow this put to be forwarded, after a node has reported that it is not a replica."""
         self.request = msgspec.structs.replace(self.request, may_forward=True)
+
+    @property
+    def may_redirect(self) -> bool:
+        """Whether a slow node may send this request elsewhere."""
+        return isinstance(self.request, ClientPut | ClientGet) and self.request.may_redirect
+
+    def forbid_redirects(self) -> None:
+        """Make any node execute this request from now on, however slow the node is."""
+        self.request = msgspec.structs.replace(self.request, may_redirect=False)
 
     def lower_quorum(self, n: int) -> bool:
         """Recompute a named quorum for replication factor `n`. Return False if it already fits."""

@@ -316,6 +316,7 @@ class RequestBuilder:
             w=quorum,
             mode=options.mode,
             may_forward=options.kind != _OVERWRITE and not is_linearizable,
+            may_redirect=options.via is None,
         )
         deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = pending_class(
@@ -435,7 +436,7 @@ class RequestBuilder:
         # Positional arguments are faster. The zeros are `attempt_ms` and `age_ms`.
         request = ClientGet(
             request_id, key, deadline_ms, quorum, options.mode, options.repair, options.explain,
-            options.lists, 0, 0, bytes_max,
+            options.lists, 0, 0, bytes_max, may_redirect=options.via is None,
         )  # fmt: skip
         deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = PendingGet(
@@ -616,8 +617,9 @@ def _add_expiry(pending: PendingPut, expiry: Expiry, started_ms: int) -> None:
     expires_ms = expiry.ms
     if expiry.is_relative:
         pending.ttl_ms, expires_ms = expiry.ms, started_ms + expiry.ms
-    fields: tuple[Any, ...] = (*msgspec.structs.astuple(pending.request), expires_ms)
-    pending.request = ClientExpiringPut(*fields)
+    *leading, may_redirect = msgspec.structs.astuple(pending.request)
+    fields: tuple[Any, ...] = (*leading, expires_ms)
+    pending.request = ClientExpiringPut(*fields, may_redirect=may_redirect)  # type: ignore[misc]
 
 
 def _add_condition(pending: PendingPut, condition: _Condition) -> None:

@@ -9,8 +9,9 @@ The client judges each node in five ways, and several can apply at once:
 
     STATE      BEGINS WHEN                  EFFECT                       ENDS WHEN
     silent     a request times out, or is   It is the last resort for    it answers a data request
-               reset (`connection`)         every request.               or probe in time, or it
-                                                                         may have restarted
+               reset (`connection`)         every request.               or probe in time, without
+                                                                         a redirect, or it may have
+                                                                         restarted
     stopping   it says so in a rejection    It gets no requests. Its     its channel closes
                (`replies`)                  queued ones are rerouted.
     outpaced   it keeps a request waiting,  Its overdue gets also go to  no comparison confirms it
@@ -24,6 +25,10 @@ The client judges each node in five ways, and several can apply at once:
                (`update_congestion`)        replica.
 
 Only the first two make a connection unhealthy, and only they move a linearizable key.
+
+A node that knows itself to be slow can also *redirect* a request (see the node's `redirects`). That
+moves only the one request, whatever its key. The request returns to that node only if all others
+have failed or are silent, and then forbids another redirect.
 
 A node that is paused, or busy with a flush, accumulates requests until it holds nearly all of them.
 Even so, congestion does not move overwrites: two overwrites of a key through one node leave one
@@ -73,7 +78,7 @@ CONGESTION_MIN_REQUESTS = 32
 CONGESTION_FACTOR = 2
 """A congested node has at least this multiple of the least busy node's outstanding requests."""
 
-_HEALTHY, TO_CONNECT, FAILED_BEFORE, _STUCK, _SILENT = range(5)
+_HEALTHY, TO_CONNECT, FAILED_BEFORE, _STUCK, _REDIRECTED, _SILENT = range(6)
 _REMOTE = TO_CONNECT + 0.5
 """Rank of a node in another data center: after local nodes that are likely to respond, and before
 those that have failed.
@@ -335,6 +340,8 @@ def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
         return None
     if connection.silent:
         return _SILENT
+    if connection.name in pending.redirected_by:
+        return _REDIRECTED
     if state is ConnectionState.READY:
         return _HEALTHY
     if state is ConnectionState.IDLE:

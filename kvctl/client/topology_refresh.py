@@ -128,7 +128,7 @@ class TopologyRefresher:
     def _probe(self, node: str, now: float) -> None:
         """Send an expired read, which takes the path of data requests but is rejected at once."""
         ends = now + PROBE_INTERVAL_S
-        request = ClientGet(self._loop.next_id(), key=b"", deadline_ms=0)
+        request = ClientGet(self._loop.next_id(), key=b"", deadline_ms=0, may_redirect=True)
         self._loop.submit(
             PendingProbe(self._loop, request, b"", now, ends, attempt_ends=ends, via=node)
         )

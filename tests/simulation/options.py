@@ -50,6 +50,7 @@ MODES = {
     "pruning": (0.35, "a vector clock limit that keys exceed"),
     "tiny": (0.4, "tiny limits, pages and tables"),
     "membership": (0.2, "membership and quorum changes"),
+    "late": (0.1, "nodes whose links or disks are slow enough for bypasses and redirects"),
 }
 """The share of seeds that have each feature, and its description. Features are independent."""
 
@@ -65,6 +66,7 @@ class Fault(Enum):
     KILL = "a process crashes at a random step of a turn"
     PAUSE = "a process is paused temporarily"
     SLOW_NODE = "a node's turns are slow"
+    LATE_NODE = "a node's links or commits take about as long as the replica timeout"
     BAD_LINK = "a link drops, duplicates and delays messages"
     CLIENT_LINK = "the clients' links to a node drop, delay or reset requests or responses"
     CLIENT_INTERRUPT = "a user abandons the requests in flight"
@@ -295,6 +297,7 @@ def draw_options(seed: int, required: Collection[str] = ()) -> Options:
         _with_data_centers,
         _with_faults,
         _with_power_faults,
+        _with_late_nodes,
         _with_focus,
         _with_fault_budget,
         _with_sleep,
@@ -410,7 +413,8 @@ def _with_data_centers(options: Options, modes: set[str], rng: random.Random) ->
 def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
     if "membership" not in modes and rng.random() < 0.15:
         return _with_contention(options, rng)
-    special = CLOCK_FAULTS | OPERATOR_FAULTS | MULTI_DC_FAULTS | {Fault.READ_ERROR, *POWER_FAULTS}
+    special = CLOCK_FAULTS | OPERATOR_FAULTS | MULTI_DC_FAULTS
+    special |= {Fault.READ_ERROR, Fault.LATE_NODE, *POWER_FAULTS}
     share = rng.choice([0.1, 0.2, 0.4, 0.7])
     faults = _draw_weights(rng, [fault for fault in Fault if fault not in special], share)
     if rng.random() < 0.25:
@@ -437,6 +441,16 @@ def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Optio
 def _with_power_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
     faults = options.faults and options.faults | _draw_weights(rng, POWER_FAULTS, 0.05)
     return replace(options, faults=faults, durability=rng.choice(["os", "os", "fsync"]))
+
+
+def _with_late_nodes(options: Options, modes: set[str], rng: random.Random) -> Options:
+    """Add late nodes to a run with faults, and make it long enough for the nodes to notice them."""
+    if "late" not in modes or not options.faults:
+        return options
+    if not (options.centers or options.zones):  # Only fallback nodes make a bypass possible.
+        nodes = max(options.nodes, options.quorum.n + rng.randint(0, 2))
+        options = replace(options, nodes=nodes)
+    return replace(options, faults=options.faults | {Fault.LATE_NODE: 3}, think_s=0.2)
 
 
 def _with_focus(options: Options, modes: set[str], rng: random.Random) -> Options:

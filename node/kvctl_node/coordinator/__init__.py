@@ -3,7 +3,7 @@
 Suggested reading order:
 
 1. `routing`: the entry point, which decides which node coordinates a request.
-2. `validation`: request validation and backpressure.
+2. `validation`, `redirects`: request validation and backpressure, and how a slow node steps aside.
 3. `replica_plan`, `quorum`: which nodes to contact, and when enough have responded.
    `dc_replica_plan` extends the plan to multiple data centers. `errors` describes a missed quorum.
 4. `base`: the base class and shared dependencies of all coordinators.

@@ -102,6 +102,21 @@ def _as_indeterminate(failed: Failed) -> Failed:
     )
 
 
+def _name_slow_coordinator(here: CoordinatingNode, failed: Failed) -> Failed:
+    """Say so if this node caused a timeout, for which its replicas would otherwise be blamed."""
+    liveness = here.liveness
+    late_peers = liveness.late & liveness.reachable
+    if here.name in liveness.late:
+        evidence = f"its commits take {min(here.storage.commit_durations_s):.1f}s"
+    elif len(late_peers) > liveness.prompt_peers and liveness.has_better_connected(late_peers):
+        shortest_ms = min(liveness.health[peer].round_trip_ms or 0 for peer in late_peers)
+        evidence = f"its round trips take {shortest_ms / 1000:.1f}s"
+    else:
+        return failed
+    message = f"coordinator {here.name} is slow ({evidence}): {failed.message}"
+    return msgspec.structs.replace(failed, message=message)
+
+
 def send_response(here: CoordinatingNode, origin: Origin, reply: ClientReply) -> None:
     """Send a response to the client and count it, or send it to the forwarding node."""
     if origin.stored and isinstance(reply, Failed):
@@ -265,6 +280,8 @@ class RequestCoordinator(ABC):
         assert not self.answered, "a request must be answered only once"
         self.answered = True
         here = self.here
+        if self.timed_out and type(reply) is Failed:
+            reply = _name_slow_coordinator(here, reply)
         send_response(here, self.origin, reply)
         if here.tracer.active:
             here.tracer.on_response(self, reply)

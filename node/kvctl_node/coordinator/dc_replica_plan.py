@@ -56,14 +56,15 @@ class DcReplicaPlanner(ReplicaPlanner):
             frozenset(peers).difference(reachable) if len(reachable) < len(peers) else _NO_NODES
         )
         cache_key = replicas, level, reads, self._quorum.resolve_mode(requested_mode), unreachable
-        plan = self._cache.get(cache_key)
+        # Whether a peer that is too late is bypassed also depends on the paces of the fallbacks.
+        plan = None if self._liveness.too_late else self._cache.get(cache_key)
         if plan is None:
             plan = super()._plan_read_replicas(partition, requested_mode, level, reads=reads)
             if not reads:
                 plan = self._plan_write(plan, replicas, level)
             elif level is not _QUORUM:
                 plan = self._plan_local_read(plan, replicas)
-            if not plan.fallbacks:
+            if not (plan.fallbacks or self._liveness.too_late):
                 if len(self._cache) > CACHED_PLANS_MAX:
                     self._cache.clear()
                 self._cache[cache_key] = plan
@@ -120,4 +121,6 @@ class DcReplicaPlanner(ReplicaPlanner):
         }
         others = tuple(node for node in plan.others if node in local_group.nodes)
         degraded = bool(missing or fallbacks)
-        return ReplicaPlan(by_node, missing, fallbacks, others, degraded, (local_group,))
+        bypassed = tuple(node for node in plan.bypassed if node in fallbacks.values())
+        groups = (local_group,)
+        return ReplicaPlan(by_node, missing, fallbacks, others, degraded, groups, bypassed=bypassed)

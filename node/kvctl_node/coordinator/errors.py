@@ -7,6 +7,7 @@ soon as its quorum is out of reach, and the nodes that it did not wait for are t
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
@@ -32,7 +33,11 @@ def describe_reachable(plan: ReplicaPlan) -> str:
         )
     fallbacks = plan.fallbacks
     summary = f"{len(plan.by_node) - len(fallbacks)} of {plan.size} replicas"
-    unreachable = f" (unreachable: {', '.join(plan.unreachable)})" if plan.unreachable else ""
+    nodes_by_cause = {
+        "unreachable:": [node for node in plan.unreachable if node not in plan.bypassed],
+        "late:": plan.bypassed,
+    }
+    unreachable = _describe_causes(nodes_by_cause)
     if not fallbacks:
         return f"{summary} reachable{unreachable}"
     noun = "fallback nodes" if len(fallbacks) > 1 else "fallback node"
@@ -87,18 +92,16 @@ def describe_shortfall(
         if node in plan.fallbacks and not has_record
     ]
     failed = [node for node in quorum.failed if node not in quorum.inconclusive]
-    left_out = [node for node in plan.unreachable if node not in quorum.nodes]
+    left_out = [node for node in plan.unreachable if node not in (*quorum.nodes, *plan.bypassed)]
     nodes_by_cause = {
         wording.silence: pending if timed_out else [],
         "unavailable:": [*failed, *left_out],
+        "late:": [node for node in plan.bypassed if node not in quorum.nodes],
         "rebuilding or corrupt:": find_rebuilding(quorum, plan),
     }
-    causes = [
-        f"{cause} {', '.join(sorted(nodes))}" for cause, nodes in nodes_by_cause.items() if nodes
-    ]
-    summary = ", ".join(counts)
-    if causes:
-        summary += f" ({'; '.join(causes)})"
+    summary = ", ".join(counts) + _describe_causes(
+        {cause: sorted(nodes) for cause, nodes in nodes_by_cause.items()}
+    )
     if not empty:
         return summary
     owners = ", ".join(plan.fallbacks[node] for node in empty)
@@ -107,6 +110,12 @@ def describe_shortfall(
         f"{summary}; fallback {nodes} {', '.join(empty)} (for {owners}) {have} no data for the "
         "key, which does not prove that the key is absent"
     )
+
+
+def _describe_causes(nodes_by_cause: Mapping[str, Sequence[str]]) -> str:
+    """Return a clause such as ` (unavailable: n2; late: n3)`, or "" if no cause has a node."""
+    causes = [f"{cause} {', '.join(nodes)}" for cause, nodes in nodes_by_cause.items() if nodes]
+    return f" ({'; '.join(causes)})" if causes else ""
 
 
 def _describe_count(

@@ -1,8 +1,9 @@
 """Forwarding of a request to a replica of its key.
 
-A node that is not in the key's replica plan forwards the request to a node that is, and relays the
-response. The target never forwards the request again. A forwarded put can outlive the forwarding
-node, so a client can forbid forwarding until it is prepared for that (`ClientPut.may_forward`).
+A node that is not in the key's replica plan forwards the request to a node that is, preferring a
+prompt one, and relays the response. The target never forwards the request again. A forwarded put
+can outlive the forwarding node, so a client can forbid forwarding until it is prepared for that
+(`ClientPut.may_forward`).
 
 If the target does not respond, a get fails with `unavailable` and the client immediately tries
 another node. The outcome of a put is unknown in that case, so this node sends no response. The
@@ -84,9 +85,13 @@ class ForwardedRequest(RequestCoordinator):
         """Return the reachable primary that clients prefer, so that proposers do not compete."""
         ring = self.here.ring
         row = ring.client_map.owners[ring.map.partition_of(self._request.key)]
-        return [
+        untried = [
             node for node in row if node in self._plan.others and node not in self._rejected_by
-        ][:1]
+        ]
+        return self._prefer_prompt(untried)[:1]
+
+    def _prefer_prompt(self, targets: list[str]) -> list[str]:
+        return [target for target in targets if target not in self.here.liveness.late] or targets
 
     def _candidates(self) -> list[str]:
         """Return the nodes to forward to, preferring primaries and the local data center."""
@@ -96,7 +101,9 @@ class ForwardedRequest(RequestCoordinator):
         targets = primaries or list(nodes)
         if isinstance(self._request, ClientUpdate):  # Fallback nodes do not coordinate updates.
             targets = primaries or [node for node in plan.by_node if node not in plan.fallbacks]
+            targets = targets or list(plan.bypassed)
         targets = [target for target in targets if dcs.get(target) == dcs.get(own_name)] or targets
+        targets = self._prefer_prompt(targets)
         # Avoid nodes with an unanswered probe, which may be about to time out.
         return [
             target for target in targets if target not in self.here.liveness.awaiting_since_s

@@ -79,10 +79,22 @@ class Quorum:
         """Record that `node` rejected the request, is unreachable or is not authoritative."""
         if self.is_waiting_for(node):
             self.failed.append(node)
-            self.is_missed = any(
-                len(group.nodes) - group.count_members(self.failed) < group.needed
-                for group in self.groups
-            )
+            self._update_is_missed()
+
+    def add_successor(self, failed: str, node: str) -> None:
+        """Wait for `node` too, which takes over the preference-list entry of a failed node."""
+        self.nodes = [*self.nodes, node]
+        self.groups = [
+            group._replace(nodes=[*group.nodes, node]) if failed in group.nodes else group
+            for group in self.groups
+        ]
+        self._update_is_missed()
+
+    def _update_is_missed(self) -> None:
+        self.is_missed = any(
+            len(group.nodes) - group.count_members(self.failed) < group.needed
+            for group in self.groups
+        )
 
     def add_inconclusive(self, node: str, *, has_record: bool) -> None:
         """Record a response that is not authoritative, and therefore does not count."""

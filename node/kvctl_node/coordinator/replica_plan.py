@@ -4,6 +4,11 @@ In strict mode, the plan consists of the reachable primaries. In sloppy mode, ea
 primary is replaced by the next reachable node clockwise, which stores a hint for it (Dynamo §4.6).
 No node serves two entries, so an entry stays empty if too few nodes remain.
 
+A primary that is reachable but too late (`kvctl_node.membership.pace`) is *bypassed*: it is
+replaced in the same way, but only by a prompt fallback that no unreachable primary needs. Without
+one, it keeps its entry. The result is a plan that the node would also make if the link were cut, so
+a bypass needs no rules of its own for hints, retries or deletes. A put never changes its plan.
+
 While a range moves, writes go to both of its replica sets and need a quorum in each.
 """
 
@@ -18,7 +23,7 @@ from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ring.partition_map import ReplicaSet
-from kvctl_node.ring.preference_list import assign_slots
+from kvctl_node.ring.preference_list import PreferenceList, Slot, assign_slots
 from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 
@@ -52,6 +57,8 @@ class ReplicaPlan(NamedTuple):
     """The additional quorums that a write needs in the other replica set of a moving range."""
     read_subplan: ReplicaPlan | None = None
     """The plan for the replica set that serves reads, if this plan spans both sets."""
+    bypassed: tuple[str, ...] = ()
+    """The primaries that have a fallback although they are reachable."""
 
     @property
     def batch_key(self) -> Hashable:
@@ -69,7 +76,7 @@ class ReplicaPlan(NamedTuple):
 
     @property
     def unreachable(self) -> tuple[str, ...]:
-        """The unreachable primaries, with or without a fallback."""
+        """The primaries that are left out, with or without a fallback, including `bypassed`."""
         # In a moving range, a replica with a fallback in one set can be missing from the other.
         return tuple(dict.fromkeys((*self.fallbacks.values(), *self.missing)))
 
@@ -77,6 +84,16 @@ class ReplicaPlan(NamedTuple):
     def size(self) -> int:
         """The number of preference-list entries: N, or fewer for a read in one data center."""
         return len(self.by_node) + len(self.missing)
+
+    def reinstate(self, fallback: str) -> ReplicaPlan:
+        """Return a read's plan in which a bypassed primary takes its entry back from `fallback`.
+
+        The node stays in `fallbacks`, so that read repair does not write to it.
+        """
+        primary = self.fallbacks[fallback]
+        by_node = {node: served for node, served in self.by_node.items() if node != fallback}
+        bypassed = tuple(node for node in self.bypassed if node != primary)
+        return self._replace(by_node={**by_node, primary: primary}, bypassed=bypassed)
 
     def proves_stable(self, quorum: Quorum) -> bool:
         """Return whether an overwrite's acknowledgments make its record stable.
@@ -126,12 +143,13 @@ class ReplicaPlanner:
         """Return the plan for the replica set that serves reads."""
         ring, liveness = self._ring, self._liveness
         primaries, own = ring.map.owners[partition], ring.name
-        if len(liveness.reachable) == len(liveness.peers):
+        if len(liveness.reachable) == len(liveness.peers) and not liveness.too_late:
             return _plan_all_primaries(primaries, own)
         reachable = liveness.filter_reachable(primaries)
-        if reachable is primaries:
+        is_strict = self._quorum.resolve_mode(requested_mode) is QuorumMode.STRICT
+        if reachable is primaries and (is_strict or liveness.too_late.isdisjoint(primaries)):
             return _plan_all_primaries(primaries, own)
-        if self._quorum.resolve_mode(requested_mode) is QuorumMode.STRICT:
+        if is_strict:
             missing = tuple(node for node in primaries if node not in reachable)
             others = tuple(node for node in reachable if node != own)
             return ReplicaPlan(
@@ -143,7 +161,12 @@ class ReplicaPlanner:
         ring = self._ring.map
         unreachable = [node for node in ring.members if not self._liveness.can_reach(node)]
         preference = self._ring.preference_list(partition)
+        if too_late := self._liveness.too_late:
+            fallbacks = tuple(sorted(preference.fallbacks, key=too_late.__contains__))
+            preference = preference._replace(fallbacks=fallbacks)
         entries = assign_slots(preference, unreachable, self._ring.dc_by_node)
+        if too_late and self._liveness.prompt_peers:
+            entries = self._bypass(entries, preference.fallbacks)
         filled = {entry.node: entry.primary for entry in entries if entry.node is not None}
         missing = tuple(entry.primary for entry in entries if entry.node is None)
         fallback_map = {
@@ -152,7 +175,23 @@ class ReplicaPlanner:
             if entry.node is not None and entry.hinted
         }
         others = tuple(node for node in filled if node != self._ring.name)
-        return ReplicaPlan(filled, missing, fallback_map, others, bool(missing or fallback_map))
+        bypassed = tuple(primary for primary in fallback_map.values() if primary not in unreachable)
+        degraded = bool(missing or fallback_map)
+        return ReplicaPlan(filled, missing, fallback_map, others, degraded, bypassed=bypassed)
+
+    def _bypass(self, entries: list[Slot], fallbacks: tuple[str, ...]) -> list[Slot]:
+        """Give the entries of the primaries that are too late to the unused prompt fallbacks."""
+        liveness = self._liveness
+        excluded = {entry.node for entry in entries} | liveness.late
+        spare = tuple(node for node in liveness.filter_reachable(fallbacks) if node not in excluded)
+        too_late = tuple(
+            entry.primary
+            for entry in entries
+            if entry.node == entry.primary and entry.primary in liveness.too_late
+        )
+        slots = assign_slots(PreferenceList(too_late, spare), too_late, self._ring.dc_by_node)
+        replaced = {slot.primary: slot for slot in slots if slot.node is not None}
+        return [replaced.get(entry.primary, entry) for entry in entries]
 
     def _add_pending_replicas(
         self, plan: ReplicaPlan, partition: int, level: ConsistencyLevel
@@ -175,6 +214,7 @@ class ReplicaPlanner:
             only_remote_dcs_down=plan.only_remote_dcs_down and not unreachable,
             pending_groups=self._pending_groups(replicas, reachable, level),
             read_subplan=plan,
+            bypassed=plan.bypassed,
         )
 
     def _pending_groups(

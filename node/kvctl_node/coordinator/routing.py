@@ -2,7 +2,8 @@
 
 Each request is validated first, so a rejection means that nothing was done. This node then
 coordinates the request if it is in the key's replica plan, or else forwards the request, at most
-once, to a node that is. Requests from one frame that go to the same replicas are batched.
+once, to a node that is. Requests from one frame that go to the same replicas are batched. A slow
+node may instead send the client to another node (`redirects`).
 
 Requests for linearizable keys are never batched, and only a primary replica coordinates them.
 """
@@ -33,6 +34,7 @@ from kvctl_node.coordinator.linearizable.proposer import Proposer, Proposers
 from kvctl_node.coordinator.parked_put import ParkedPut
 from kvctl_node.coordinator.put import PutCoordinator
 from kvctl_node.coordinator.put_batch import PutBatcher
+from kvctl_node.coordinator.redirects import Redirector
 from kvctl_node.coordinator.replica_plan import ReplicaPlan, ReplicaPlanner
 from kvctl_node.coordinator.scan import ScanCoordinator
 from kvctl_node.coordinator.update import UpdateCoordinator
@@ -74,6 +76,7 @@ class RequestRouter:
         self._in_flight = in_flight
         self._detector, self._clock = membership.detector, membership.clock
         self._rng = rng
+        self._redirector = Redirector(here, planner, validator)
         put_batcher = PutBatcher(here, planner, validator, in_flight)
         self.batchers: dict[type, Any] = {
             ClientPut: put_batcher,
@@ -91,6 +94,8 @@ class RequestRouter:
         self, client: bytes, requests: Sequence[ClientPut | ClientGet], now: Instant
     ) -> None:
         """Coordinate either the puts or the gets of a frame, batching them where possible."""
+        if self._here.liveness.late:
+            requests = self._redirector.filter(client, requests, now)
         unbatched = requests
         if len(requests) > 1 and self._can_batch(requests):
             batcher = self.batchers[type(requests[0])]

@@ -65,7 +65,19 @@ class RepairMode(IntEnum):
 # ---------------------------------------------------------------- client → node
 
 
-class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
+class _Redirectable(msgspec.Struct, frozen=True, gc=False, kw_only=True):
+    """The last field of every get and put.
+
+    msgspec places a keyword-only field after those of any subclass, so that no released message
+    changes its layout.
+    """
+
+    may_redirect: bool = False
+    """Whether a slow node may reject the request with `redirect`, so that the client tries another.
+    Nodes up to release 0.17.0 ignore this field."""
+
+
+class ClientPut(_Redirectable, array_like=True, frozen=True, gc=False, tag=1):
     """Write `value` to `key`. A nil value deletes the key by writing a tombstone."""
 
     id: int
@@ -146,7 +158,7 @@ class ClientUpdate(ClientPut, array_like=True, frozen=True, gc=False, tag=10):
 
 
 @final
-class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
+class ClientGet(_Redirectable, array_like=True, frozen=True, gc=False, tag=2):
     """Read all current versions of `key`."""
 
     id: int
@@ -393,6 +405,9 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     """The failure cause, which is more specific than `kind`, or 0 if the node names none."""
     has_value: bool = False
     """True if a get missed its quorum on a primary replica that has a live value for the key."""
+    redirect: bool = False
+    """True if the node is slow, and did not execute a request that has `may_redirect`. Send it to
+    another node, or to this one without that flag."""
 
 
 class FailureCause(IntEnum):

@@ -7,6 +7,7 @@ seed but without detours and hedged reads.
 * `applications`: programs that use the blocking client, a batch or the asyncio client
 * `run`: one run of a scenario, and what it observes
 * `properties`: the comparison of the two runs, with the reason for each bound
+* `lasting_faults`: a separate property, that a slow node costs no more requests than a dead one
 
 Run `python -m tests.simulation.slow_nodes --seeds 200` to try many seeds.
 """

@@ -6,6 +6,7 @@ import argparse
 import sys
 from concurrent.futures import ProcessPoolExecutor
 
+from tests.simulation.slow_nodes.lasting_faults import draw_fault, find_excess_failures
 from tests.simulation.slow_nodes.properties import find_violations
 from tests.simulation.slow_nodes.scenario import draw_scenario
 
@@ -18,17 +19,23 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=100, help="Number of seeds to run.")
     parser.add_argument("--start", type=int, default=0, help="First seed to run.")
     parser.add_argument("--jobs", type=int, default=1, help="Number of worker processes.")
+    parser.add_argument(
+        "--lasting", action="store_true", help="Compare a lasting slowdown with a kill instead."
+    )
     options = parser.parse_args()
     seeds = range(options.start, options.start + options.seeds)
-    scenarios = [draw_scenario(seed) for seed in seeds]
+    draw, check, command = draw_scenario, find_violations, COMMAND
+    if options.lasting:
+        draw, check, command = draw_fault, find_excess_failures, f"{COMMAND} --lasting"
+    scenarios = [draw(seed) for seed in seeds]
     failed = 0
     with ProcessPoolExecutor(options.jobs) as pool:
-        results = pool.map(find_violations, scenarios, chunksize=8)
+        results = pool.map(check, scenarios, chunksize=1 if options.lasting else 8)
         for scenario, violations in zip(scenarios, results, strict=True):
             if violations:
                 failed += 1
                 print(scenario, *violations, sep="\n  ")
-                print(f"replay: {COMMAND} --start {scenario.seed} --seeds 1", flush=True)
+                print(f"replay: {command} --start {scenario.seed} --seeds 1", flush=True)
     print(f"{len(seeds)} seeds, {failed} failed")
     return 1 if failed else 0
 

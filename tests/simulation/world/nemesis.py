@@ -33,6 +33,9 @@ DOWN_S = (0.0, 3.0)
 BRIEFLY_DOWN_S = (0.0, 0.2)
 READ_ERROR_S = (0.01, 0.1, 0.5, 3.0)
 SLOW_TURN_S = (0.002, 0.08)
+LATE_S = (1.0, 6.0)
+LATE_TIMEOUTS = (0.3, 0.6, 1.1, 1.5, 3.0)
+"""The response times of a late node, as multiples of the replica timeout."""
 DAY_MS = 24 * 60 * 60 * 1000
 SLEEPS_MS = (300, 3_000, 20 * 60 * 1000, 2 * DAY_MS)
 """Lengths of a sleep, from less than a timeout to more than every grace period."""
@@ -47,6 +50,7 @@ EFFECTS = {
     **dict.fromkeys((Fault.KILL, Fault.MASS_RESTART, Fault.REBOOT), "crash"),
     Fault.PAUSE: "pause",
     Fault.SLOW_NODE: "slow",
+    Fault.LATE_NODE: "# late node",
     Fault.BAD_LINK: "# bad link",
     Fault.CLIENT_LINK: "# client link",
     Fault.CLIENT_INTERRUPT: "# interrupt",
@@ -101,6 +105,7 @@ class Nemesis:
             Fault.KILL: self._kill,
             Fault.PAUSE: self._pause,
             Fault.SLOW_NODE: self._slow,
+            Fault.LATE_NODE: self._make_late,
             Fault.BAD_LINK: self._degrade_link,
             Fault.CLIENT_LINK: self._degrade_client_link,
             Fault.CLIENT_INTERRUPT: lambda: cluster.interrupt_user(rng),
@@ -209,6 +214,7 @@ class Nemesis:
             cluster.set_clock(host.name, self._normal_skew_ms.get(host.name, host.wall_ahead_ms))
             cluster.set_full(host.name, False)
             host.storage.fail_next_commit = False
+            host.storage.commit_delay_s = 0.0
             recover_reads(host.storage)
             host.storage.unsynced = None
             host.crash_point = None
@@ -292,6 +298,23 @@ class Nemesis:
         network = self._cluster.network
         network.quality[link] = quality
         self._later(self._rng.uniform(*CUT_S), partial(network.quality.pop, link, None))
+
+    def _make_late(self) -> None:
+        """Slow down a node's disk, or its links to some or all of its peers."""
+        cluster, rng = self._cluster, self._rng
+        name, length_s = self._pick(cluster.hosts), rng.uniform(*LATE_S)
+        delay_s = rng.choice(LATE_TIMEOUTS) * self._options.timing.replica_timeout_ms / 2000
+        cluster.record_step(f"# late node {name}")
+        if rng.random() < 0.4:
+            storage = cluster.hosts[name].storage
+            storage.commit_delay_s = delay_s
+            self._later(length_s, partial(setattr, storage, "commit_delay_s", 0.0))
+            return
+        share = rng.choice([0.5, 1.0, 1.0])
+        peers = {peer for peer in cluster.hosts if peer != name and rng.random() < share}
+        for link in sorted(self._links_between({name}, peers)):
+            cluster.network.quality[link] = LinkQuality(delay_s=delay_s)
+            self._later(length_s, partial(cluster.network.quality.pop, link, None))
 
     def _degrade_client_link(self) -> None:
         rng, faults = self._rng, self._cluster.driver.links.faults

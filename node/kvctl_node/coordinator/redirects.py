@@ -1,0 +1,109 @@
+"""Redirects: a slow node sends a client elsewhere, instead of starting what it may not finish.
+
+A node redirects a request only if all of these hold:
+
+* The request comes directly from a client that allows it (`may_redirect`). Nothing has been stored
+  yet, so the client can safely send any kind of request to another node.
+* This node's disk is late, the request depends on a late peer, or another of the key's primaries is
+  too late (`kvctl_node.membership.pace`). In the last case, that primary may be bypassing this
+  node, whose record is then stale.
+* Another node that could coordinate the request is better connected (`peer_health_check`).
+
+By the last rule, the best-connected node never redirects, and neither does any node of a cluster
+that is slow everywhere. The reports behind that rule can be outdated, and the client may be unable
+to reach the better node. A client that runs out of other nodes therefore drops the flag.
+
+All clients get the same redirects, so they also agree on the next proposer of a linearizable key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from kvctl_node.config import QuorumMode
+from kvctl_node.config.data_centers import ConsistencyLevel, majority
+from kvctl_node.coordinator.base import CoordinatingNode, client_origin, send_response
+from kvctl_node.coordinator.replica_plan import ReplicaPlan, ReplicaPlanner
+from kvctl_node.coordinator.validation import RequestValidator
+from kvctl_node.errors import FailureKind
+from kvctl_node.ports import Instant
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, Failed, PutKind
+
+Request = ClientPut | ClientGet
+
+
+class Redirector(NamedTuple):
+    """The filter that client requests pass through while any node is late."""
+
+    here: CoordinatingNode
+    planner: ReplicaPlanner
+    validator: RequestValidator
+
+    def filter(self, client: bytes, requests: Sequence[Request], now: Instant) -> list[Request]:
+        """Redirect the requests that another node should coordinate, and return the rest."""
+        here, kept = self.here, []
+        for request in requests:
+            if request.may_redirect and self._should_redirect(request, now):
+                message = (
+                    f"{here.name} is slow, and another node can coordinate; nothing was stored"
+                )
+                failed = Failed(request.id, FailureKind.UNAVAILABLE, message, redirect=True)
+                send_response(here, client_origin(client, request, now), failed)
+            else:
+                kept.append(request)
+        return kept
+
+    def _should_redirect(self, request: Request, now: Instant) -> bool:
+        here, liveness = self.here, self.here.liveness
+        if not request.key:
+            # This is a client's probe. A node with a late disk responds promptly between commits,
+            # but a request that meets a commit may time out before it can be redirected.
+            return here.name in liveness.late and self._has_better_local_node(liveness.peers)
+        if self.validator.validate(request, now) is not None:
+            return False
+        partition = here.ring.map.partition_of(request.key)
+        requested = request.r if isinstance(request, ClientGet) else request.w
+        if request.key.startswith(here.ring.linearizable):
+            return self._should_redirect_linearizable(partition, requested)
+        return self._should_redirect_plain(request, partition, requested)
+
+    def _should_redirect_linearizable(self, partition: int, requested: int) -> bool:
+        """Decide for a linearizable key, whose proposer may be in any data center."""
+        here = self.here
+        plan = self.planner.plan(partition, QuorumMode.STRICT, ConsistencyLevel.QUORUM, reads=False)
+        is_delayed = self._is_delayed(plan, max(requested, majority(here.quorum.n)))
+        return is_delayed and here.liveness.has_better_connected(plan.read_plan.others)
+
+    def _should_redirect_plain(self, request: Request, partition: int, requested: int) -> bool:
+        here, liveness = self.here, self.here.liveness
+        kind = None if isinstance(request, ClientGet) else request.kind
+        consistency = (here.quorum.reads if kind is None else here.quorum.writes)[requested]
+        count = consistency.count
+        if kind in (PutKind.OVERWRITE, PutKind.UPDATE):  # These writes also read.
+            count = max(count, here.quorum.r)
+        plan = self.planner.plan(partition, request.mode, consistency.level, reads=kind is None)
+        if here.quorum.resolve_mode(request.mode) is QuorumMode.SLOPPY and kind != PutKind.UPDATE:
+            primaries = here.ring.in_local_dc(here.ring.map.owners[partition])
+            if not liveness.too_late.isdisjoint(liveness.filter_reachable(primaries)):
+                return self._has_better_local_node(liveness.peers)  # A fallback can coordinate.
+        return self._is_delayed(plan, count) and self._has_better_local_node(plan.read_plan.others)
+
+    def _is_delayed(self, plan: ReplicaPlan, count: int) -> bool:
+        """Return whether a request that needs `count` replies would wait for a late node."""
+        name, late = self.here.name, self.here.liveness.late
+        if name in late:
+            return True
+        if name not in plan.read_plan.by_node:  # The request would be forwarded.
+            return late.issuperset(plan.read_plan.others)
+        quorum = plan.quorum(count)
+        if quorum.is_missed:
+            return False  # The request is rejected at once, with the reason.
+        for node in late.intersection(plan.others):
+            quorum.add_failure(node)
+        return quorum.is_missed
+
+    def _has_better_local_node(self, nodes: Iterable[str]) -> bool:
+        dcs, name = self.here.ring.dc_by_node, self.here.name
+        local = (node for node in nodes if dcs.get(node) == dcs.get(name))
+        return self.here.liveness.has_better_connected(local)

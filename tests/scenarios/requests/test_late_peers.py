@@ -1,0 +1,170 @@
+"""Peers that are reachable but late: bypasses, redirects, recovery, and what must not change."""
+
+from __future__ import annotations
+
+from itertools import count
+
+import msgspec
+import pytest
+
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl.sim.driver import Driver
+from kvctl.sim.network import LinkQuality
+from kvctl_node.errors import IndeterminateError
+from kvctl_node.protocol.client_messages import (
+    ClientConditionalPut,
+    ClientExpiringPut,
+    ClientGet,
+    ClientPut,
+    ClientUpdate,
+)
+from tests.simulation.slow_nodes.lasting_faults import LastingFault, inject
+
+pytestmark = pytest.mark.slow
+
+
+class LateCluster(SimulatedCluster):
+    def __init__(self, nodes=5, mode="sloppy", **options):
+        super().__init__(nodes, mode=mode, **options)
+        self.driver = Driver(self, 0)
+        self.client = self.driver.client("app")
+
+    def slow_down(self, kind, delay_s, *victims):
+        """Inject a fault, and wait until the nodes have noticed it."""
+        inject(self, LastingFault(len(self.hosts), victims, kind, delay_s))
+        for victim in victims * 2 if kind == "disk" else ():
+            self.hosts[victim].storage.sync()
+            self.run_for(delay_s + 1)
+        self.run_for(10)
+
+    def key_on(self, *replicas):
+        """Return a key whose preference list starts with these nodes."""
+        keys = (b"k%d" % number for number in count())
+        owners_of, partition_of = self.ring.owners_of, self.ring.partition_of
+        return next(key for key in keys if {*owners_of(partition_of(key))} >= {*replicas})
+
+    def paces_of(self, peer):
+        observers = [name for name in self.running() if name != peer]
+        return {self.node(name).snapshot(self.now).peers[peer].pace for name in observers}
+
+    def failed_attempts(self):
+        counts = [self.node(name).meter.snapshot().values() for name in self.running()]
+        return sum(each.rejected + each.unknown for by_node in counts for each in by_node)
+
+
+@pytest.mark.parametrize("kind", ["link", "disk"])
+def test_writes_and_reads_bypass_two_late_primaries(kind):
+    cluster = LateCluster()
+    key = cluster.key_on("n1", "n2")
+    cluster.slow_down(kind, 1.5, "n1", "n2")
+    for value in (b"first", b"second"):
+        written = cluster.client.put(key, value, w=3)
+        assert sorted(written.hinted.values()) == ["n1", "n2"]
+        assert cluster.client.get(key).values == (value,)
+    assert cluster.failed_attempts() == 0, "a redirect is not a failure"
+
+
+def test_read_asks_a_bypassed_primary_if_the_fallback_lacks_the_key():
+    cluster = LateCluster()
+    key = cluster.key_on("n1", "n2")
+    cluster.client.put(key, "old", w=3)
+    cluster.slow_down("disk", 1.5, "n1", "n2")
+    assert cluster.paces_of("n1") == {"too late"}
+    assert cluster.client.get(key).value == cluster.client.get(key, r=3).value == b"old"
+
+
+def test_dead_primary_gets_the_only_fallback_and_the_late_one_is_still_awaited():
+    cluster = LateCluster(4)
+    key = cluster.key_on("n1", "n2", "n3")
+    cluster.kill("n3")
+    cluster.slow_down("link", 1.5, "n2")
+    assert cluster.client.put(key, "v", blind=True).hinted == {"n4": "n3"}
+    with pytest.raises(IndeterminateError):
+        cluster.client.put(key, "v", blind=True, w=3)
+
+
+@pytest.mark.parametrize(("nodes", "mode"), [(3, "sloppy"), (5, "strict")])
+@pytest.mark.parametrize("options", [{"w": 3}, {"via": "n2"}], ids=["w=3", "via"])
+def test_outcome_stays_unknown_without_a_better_node(nodes, mode, options):
+    cluster = LateCluster(nodes, mode)
+    cluster.slow_down("link", 1.5, "n2")
+    with pytest.raises(IndeterminateError):
+        cluster.client.put(cluster.key_on("n2"), "v", **options)
+
+
+def test_timeout_names_the_coordinator_only_if_it_is_the_slow_node():
+    cluster = LateCluster(3)
+    cluster.slow_down("link", 1.5, "n2")
+    assert cluster.put("n2", "k", "v").message.startswith("coordinator n2 is slow")
+    assert "is slow" not in cluster.put("n1", "k", "v", w=3).message
+
+
+@pytest.mark.parametrize("delay_s", [0.35, 0.7, 1.5])
+def test_cluster_that_is_slow_everywhere_neither_redirects_nor_bypasses(delay_s):
+    cluster = LateCluster(latency_s=(0.0005, 0.1))
+    cluster.network.default_quality = LinkQuality(delay_s=delay_s)
+    cluster.run_for(10)
+    cluster.client.remember(100)
+    with cluster.client.batch() as batch:
+        puts = [batch.put(f"k{number}", "v") for number in range(30)]
+    assert not any(put.redirected_by or (put.error is None and put.result().hinted) for put in puts)
+    assert all((put.error is None) == (delay_s < 1) for put in puts)
+
+
+def test_distant_data_center_is_neither_bypassed_nor_preferred():
+    cluster = LateCluster(dc="aaabbbbb")
+    for near in ("n1", "n2", "n3"):
+        for far in ("n4", "n5", "n6", "n7", "n8"):
+            for link in ((near, far), (far, near)):
+                cluster.network.quality[link] = LinkQuality(delay_s=1.5)
+    cluster.run_for(10)
+    written = cluster.client.put("k", "v", level="local")
+    assert written.coordinator in ("n1", "n2", "n3") and not written.degraded
+    cluster.client.remember(1)
+    with pytest.raises(IndeterminateError):
+        cluster.client.put("k", "v", level="each")
+    assert not cluster.client.remembered[-1].redirected_by
+
+
+def test_client_returns_to_the_slow_node_if_all_others_reject_the_request():
+    cluster = LateCluster(3)
+    cluster.slow_down("link", 0.45, "n2")
+    for node in ("n1", "n3"):
+        cluster.node(node).parts.requests.in_flight.backpressure_limit = 0
+    cluster.client.remember(1)
+    assert cluster.client.put("k", "v").coordinator == "n2"
+    assert cluster.client.remembered[-1].redirected_by == ("n2",)
+
+
+def test_redirected_increment_is_applied_once():
+    cluster = LateCluster(3)
+    cluster.slow_down("link", 0.7, "n2")
+    totals = [cluster.client.increment(f"c{number % 10}").total for number in range(20)]
+    assert totals == [1] * 10 + [2] * 10
+
+
+def test_idle_node_with_a_slow_disk_returns_only_after_a_fast_commit():
+    cluster = LateCluster()
+    cluster.slow_down("disk", 3.0, "n2")
+    cluster.events.clear()
+    cluster.run_for(30)
+    assert ("n1", "peer_prompt") not in {(node, kind) for node, kind, _ in cluster.events}
+    cluster.hosts["n2"].storage.commit_delay_s = 0.0
+    assert cluster.run_until(lambda: cluster.paces_of("n2") == {"prompt"}, 15)
+
+
+def test_resumed_node_is_not_late():
+    cluster = LateCluster()
+    cluster.run_for(3)
+    cluster.pause("n2")
+    cluster.run_for(20)
+    cluster.resume("n2")
+    cluster.run_for(5)
+    assert "peer_late" not in {kind for _, kind, _ in cluster.events}
+
+
+@pytest.mark.parametrize(
+    "message", [ClientGet, ClientPut, ClientExpiringPut, ClientConditionalPut, ClientUpdate]
+)
+def test_redirect_flag_follows_every_released_field(message):
+    assert msgspec.structs.fields(message)[-1].name == "may_redirect"
