@@ -46,7 +46,7 @@ from kvctl.text.write_waits import WRITE_RULES
 from kvctl_node import config
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import ClientRequest, FailureCause, ReplyMessage
+from kvctl_node.protocol.client_messages import ClientPut, ClientRequest, FailureCause, ReplyMessage
 from kvctl_node.protocol.events import EVENT_KINDS
 from tests.unit.manual.api_reference import api_reference
 from tests.unit.manual.engine_support import engine_support
@@ -238,16 +238,22 @@ def scenario_fields() -> str:
     )
 
 
+def _wire_rows(message: type) -> list[tuple[str, str, str]]:
+    rows = {row[0].strip("`"): row for row in _field_rows(message, _MESSAGEPACK_TYPES)}
+    return [rows[field.encode_name] for field in msgspec.structs.fields(message)]
+
+
 def _message_fields(message: type) -> str:
     """Tabulate a message's fields in wire order, without those of the message that it extends."""
-    rows, intro = _field_rows(message, _MESSAGEPACK_TYPES), ""
+    rows, intro = _wire_rows(message), ""
     if len(rows) == 1:
         return f"Its only field is {rows[0][0]}."
-    if (base := message.__mro__[1]) is not msgspec.Struct:
-        inherited = _field_rows(base, _MESSAGEPACK_TYPES)
-        assert rows[: len(inherited)] == inherited, f"{message.__name__} redefines a field"
-        rows = rows[len(inherited) :]
-        intro = f"It has all the fields of `{base.__name__}`, followed by:\n\n"
+    if message is not ClientPut and issubclass(message, ClientPut):
+        *leading, last = _wire_rows(ClientPut)
+        inherited = [*rows[: len(leading)], rows[-1]]
+        assert inherited == [*leading, last], f"{message.__name__} redefines a field"
+        rows = rows[len(leading) : -1]
+        intro = f"It has all the fields of `ClientPut`, and these before {last[0]}:\n\n"
     return intro + _table(("Field", "Type", "Description"), rows)
 
 
