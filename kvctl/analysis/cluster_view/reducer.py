@@ -134,12 +134,14 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
     if node is None or response.at_ms <= node.seen_ms:
         return view
     has_changed = node.answers and node.answer.roots != response.roots
+    was_silent = node.process is not None and not node.answers
     updated = replace(
         node,
         rtt_ms=node.rtt_ms if response.rtt_ms is None else response.rtt_ms,
         roots_changed_ms=response.at_ms if has_changed else node.roots_changed_ms,
         process=ProcessStatus.RUNNING,
         answers=True,
+        returned_ms=response.at_ms if was_silent else node.returned_ms,
         version=response.version,
         answer=response,
         rates=_compute_rates(response, node.answer),
@@ -198,7 +200,8 @@ def _with_node(view: ClusterView, node: NodeView, at_ms: int) -> ClusterView:
     updated = replace(node, seen_ms=at_ms, heartbeat_ages_ms=ages_ms)
     changes = view.state_changes
     if what := _describe_transition(view.nodes[name].process, node.process):
-        changes = (*changes[-(STATE_CHANGES_MAX - 1) :], StateChange(at_ms, name, what))
+        change = StateChange(at_ms, name, what, after_ms=view.nodes[name].seen_ms)
+        changes = (*changes[-(STATE_CHANGES_MAX - 1) :], change)
     nodes = {**view.nodes, name: updated}
     after = replace(view, at_ms=max(view.at_ms, at_ms), nodes=nodes, state_changes=changes)
     return _with_blackouts(view, after)

@@ -49,6 +49,8 @@ LOAD_MAX = 400
 STALL_MS = 1000
 """How long a client must have waited without any success to count as stalled."""
 STATE_CHANGES_MAX = 100
+REFUTATION_MS = 2000
+"""How long peers may still report a node as down after it has begun to respond again."""
 EVENTS_MAX = 2000
 OPERATIONS_MAX = 32
 
@@ -185,6 +187,8 @@ class StateChange(NamedTuple):
     """The node whose process changed state, or "" for a link fault in the lab."""
     what: str
     """`exited`, `started`, `paused` or `resumed`. For a link fault, a short name or `heal`."""
+    after_ms: int | None = None
+    """The last poll that found the previous state, or None if `at_ms` is exact."""
 
     @property
     def is_recovery(self) -> bool:
@@ -205,6 +209,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """The kvctl version that the node runs, or "" if it matches the observer's."""
     seen_ms: int = 0
     """The time of the last poll result, whether it was a response or a timeout."""
+    returned_ms: int = 0
+    """The time of the first response after the latest timeout, or 0 if there has been none."""
     answer: NodeResponse = NodeResponse(0, "", 0.0, NodeSnapshot())
     """The latest response, or a placeholder with `at_ms` 0 if there has been none."""
     rtt_ms: float | None = None
@@ -230,6 +236,18 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     def snapshot(self) -> NodeSnapshot:
         """The status snapshot from the latest response."""
         return self.answer.snapshot
+
+    def was_responding(self, report: MemberBelief, reported_ms: int) -> bool:
+        """Return whether this node responded to polls while a peer went without its heartbeat.
+
+        Otherwise, the node's own outage explains the peer's report: the node has been restarted,
+        has only just come back, or has not responded lately and its poll has yet to time out.
+        """
+        return (
+            report.generation >= self.snapshot.generation
+            and (not self.returned_ms or reported_ms - self.returned_ms >= REFUTATION_MS)
+            and (not report.age_ms or reported_ms - self.responded_ms < report.age_ms / 2)
+        )
 
 
 class HintQueueView(msgspec.Struct, frozen=True):
@@ -416,17 +434,16 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def lost_links(self) -> frozenset[Link]:
         """The directed links on which a responding node has marked a responding peer down.
 
-        These reveal a network failure whether or not an injected fault explains it. A report about
-        a process that has since been restarted does not count.
+        These reveal a network failure whether or not an injected fault explains it.
         """
-        serving = {name: node.snapshot for name, node in self.nodes.items() if node.answers}
+        serving = {name: node for name, node in self.nodes.items() if node.answers}
         return frozenset(
             (peer, observer)
-            for observer, snapshot in serving.items()
-            for peer, report in snapshot.members.items()
+            for observer, node in serving.items()
+            for peer, report in node.snapshot.members.items()
             if report.state == "down"
             and peer in serving
-            and report.generation >= serving[peer].generation
+            and serving[peer].was_responding(report, node.responded_ms)
         )
 
     @cached_property

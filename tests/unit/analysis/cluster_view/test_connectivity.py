@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.connectivity import median_phis, network_sides, node_conditions
-from kvctl.analysis.cluster_view.observation import ProcessStatus
+from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.dashboard.feeds.base import STALE_AFTER_MS, FeedKind, is_stale
 from kvctl.dashboard.model.ring_walk import walk_key
@@ -77,6 +77,32 @@ def test_reports_about_a_previous_process_do_not_isolate_a_restarted_node() -> N
     view = view_after(*all_up(), *reports, node_response("n3", LATER_MS + 1, generation=2))
     assert set(node_conditions(view).values()) == {Condition.UP}
     assert network_sides(view) == (frozenset(NAMES),)
+
+
+def reports_of_n3_down(at_ms: int) -> list[NodeResponse]:
+    members = liveness_view(n3="down", age_ms=4000)
+    return [node_response(name, at_ms, members=members) for name in NAMES if name != "n3"]
+
+
+def test_a_node_whose_poll_has_not_timed_out_yet_is_not_partitioned() -> None:
+    last_response = node_response("n3", LATER_MS)
+    view = view_after(*all_up(), last_response, *reports_of_n3_down(LATER_MS + 3500))
+    assert network_sides(view) == (frozenset(NAMES),)
+
+
+@pytest.mark.parametrize(("reported_after_ms", "sides"), [(-100, 1), (300, 1), (3000, 2)])
+def test_a_node_that_responds_again_is_partitioned_only_if_it_stays_down(
+    reported_after_ms: int, sides: int
+) -> None:
+    returned_ms = LATER_MS + 5000
+    view = view_after(
+        *all_up(),
+        no_response("n3", LATER_MS, ProcessStatus.RUNNING),
+        node_response("n3", returned_ms),
+        *reports_of_n3_down(returned_ms + reported_after_ms),
+        node_response("n3", returned_ms + 3001),
+    )
+    assert len(network_sides(view)) == sides
 
 
 def test_only_live_node_is_up_and_has_no_phi() -> None:
