@@ -17,6 +17,12 @@ _CAUSES = {
     "paused": ("operator_paused",),
     "resumed": ("operator_resumed", "operator_started"),
 }
+_REVERSALS = {
+    "exited": ("operator_started",),
+    "started": ("operator_killed", "operator_stopped"),
+    "paused": ("operator_resumed", "operator_started"),
+    "resumed": ("operator_paused",),
+}
 
 
 def incident_marks(view: ClusterView, incidents: Iterable[Incident] = ()) -> list[Intervention]:
@@ -38,9 +44,20 @@ def incident_marks(view: ClusterView, incidents: Iterable[Incident] = ()) -> lis
 
 
 def _is_explained(view: ClusterView, change: StateChange) -> bool:
+    """Return whether a recent action caused the change.
+
+    An action cannot have caused it if another action reversed that one, and the node was then seen
+    in the state that it has now left.
+    """
+    after_ms = change.at_ms if change.after_ms is None else change.after_ms
+    actions = [event for event in view.events if event.fields.get("member") == change.node]
+    reversals = _REVERSALS.get(change.what, ())
+    reversed_ms = max(
+        (event.at_ms for event in actions if event.kind in reversals and event.at_ms < after_ms),
+        default=0,
+    )
+    earliest_ms = max(reversed_ms, change.at_ms - DETECTION_MS)
     causes = _CAUSES.get(change.what, ())
     return any(
-        event.fields.get("member") == change.node and abs(change.at_ms - event.at_ms) < DETECTION_MS
-        for event in view.events
-        if event.kind in causes
+        event.kind in causes and earliest_ms <= event.at_ms <= change.at_ms for event in actions
     )
