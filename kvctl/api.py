@@ -457,7 +457,7 @@ class Cluster:
             return AffectedNodes(engine.pause(*nodes, for_s=for_s), self._resume_if_alive)
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
-        """Resume paused nodes (by default, all) with SIGCONT.
+        """Resume paused nodes (by default, all) with SIGCONT, and wait for their links.
 
         Raises:
             `ContradictionError`: A named node has no process.
@@ -655,7 +655,9 @@ class Cluster:
             return engine.faults()
 
     def heal(self, fault_id: str = "") -> Healed:
-        """Heal the fault `fault_id`, or all of them. This does not start or resume nodes.
+        """Heal the fault `fault_id`, or all of them, and wait for their links to work again.
+
+        This does not start or resume nodes.
 
         Raises:
             `InvalidRequestError`: No fault has that ID.
