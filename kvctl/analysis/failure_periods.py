@@ -11,6 +11,7 @@ from typing import NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import asdict, replace
 
+from kvctl.analysis.event_format import integer_field
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
@@ -21,6 +22,10 @@ PERIOD_GAP_MAX_MS = 3000
 """The longest pause between the failures of one period. Requests that time out fail in bursts."""
 BACKLOG_MS = 2500
 """How long a resumed node can take to work off the requests that arrived while it was paused."""
+PAUSE_MS_MIN = 2500
+"""The shortest pause that clients give up on. A busy host stalls a node for less."""
+_POLL_LEAD_MS = 1200
+"""How long before a node resumed its first load sample can begin."""
 
 _Report = TypeVar("_Report")
 
@@ -123,10 +128,10 @@ def follows_pause(span: Span, events: Iterable[NodeEvent]) -> bool:
     abandoned or sent elsewhere.
     """
     return any(
-        event.at_ms - BACKLOG_MS <= span.began_ms
+        event.at_ms - _POLL_LEAD_MS <= span.began_ms
         and event.at_ms <= span.ended_ms <= event.at_ms + BACKLOG_MS
         for event in events
-        if event.kind == "was_stalled"
+        if event.kind == "was_stalled" and integer_field(event, "stalled_ms") >= PAUSE_MS_MIN
     )
 
 

@@ -205,12 +205,13 @@ def _logged_blackouts(view: ClusterView) -> Iterator[Span]:
     stopped: set[str] = set()
     began_ms = None
     for event in sorted(view.events, key=lambda event: event.at_ms):
+        action, member = OPERATOR_KINDS.get(event.kind), str(event.fields.get("member"))
         if event.kind in ("node_started", "was_stalled"):  # Not every recovery is an action.
             stopped.discard(event.node)
-        elif OPERATOR_KINDS.get(event.kind) in _STOPPING_ACTIONS:
-            stopped.add(str(event.fields.get("member")))
-        elif event.kind == OperatorAction.RESUME.value:
-            stopped.discard(str(event.fields.get("member")))
+        elif action in _STOPPING_ACTIONS:
+            stopped.add(member)
+        elif action is not None and action.is_recovery:
+            stopped.discard(member)
         else:
             continue
         if stopped.issuperset(view.nodes):

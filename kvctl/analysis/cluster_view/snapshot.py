@@ -10,10 +10,12 @@ combines the two into one `Condition` per node.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from bisect import bisect_left, bisect_right
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from functools import cached_property
 from itertools import combinations, pairwise
+from operator import attrgetter
 from typing import NamedTuple
 
 import msgspec
@@ -369,20 +371,18 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         """Whether every node has been polled, and none is responding."""
         return not any(node.answers for node in self.nodes.values()) and self.is_complete
 
-    def without_setup(self, samples: Iterable[LoadSample]) -> list[LoadSample]:
+    def without_setup(self, samples: Sequence[LoadSample]) -> list[LoadSample]:
         """Return those of a node's samples that include no preload, verification or cleanup."""
-        setup = [span for run in self.client_runs.values() for span in run.setup]
-        # The nodes may have reported more of a phase than its run has.
-        setup += [
-            Span(run.reported_ms, run.reported_ms + SILENCE_MS)
-            for run in self.client_runs.values()
-            if run.is_in_setup and not run.has_ended
-        ]
-        return [
-            sample
-            for sample in samples
-            if not any(began < sample.at_ms and sample.began_ms < ended for began, ended in setup)
-        ]
+        excluded: set[int] = set()
+        for run in self.client_runs.values():
+            for began_ms, ended_ms in run.setup:
+                is_current = ended_ms == run.reported_ms and not run.has_ended
+                # The nodes may have reported more of the current phase than the run has.
+                until_ms = ended_ms + (SILENCE_MS if is_current else 0)
+                first = bisect_right(samples, began_ms, key=attrgetter("at_ms"))
+                end = bisect_left(samples, until_ms, key=attrgetter("began_ms"))
+                excluded.update(range(first, end))
+        return [sample for index, sample in enumerate(samples) if index not in excluded]
 
     @property
     def data_centers(self) -> Mapping[str, list[str]]:

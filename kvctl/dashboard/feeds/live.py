@@ -112,6 +112,7 @@ class LiveFeed:
         self._wake: dict[str, asyncio.Event] = {}
         self._last_operation: dict[str, int] = {}
         """The sequence number of the last operation that each node reported."""
+        self._client_load = LogTail(self.client_load_path)
         self._resets = 0
         self._roots_changed = asyncio.Event()
 
@@ -124,24 +125,19 @@ class LiveFeed:
         """Observe the cluster until canceled. Raise `FeedError` if it does not exist."""
         try:
             while True:
-                with (
-                    closing(EventReader(self._directory)) as events,
-                    closing(LogTail(self.client_load_path)) as client_load,
-                ):
+                with closing(EventReader(self._directory)) as events, closing(self._client_load):
                     config = first = self._directory.load()
                     self._last_operation = {}
                     while config.cluster_id == first.cluster_id and not events.was_reset:
                         self._reporter.on_config(sink, config, self._resets)
-                        await self._observe(config, events, client_load, sink)
+                        await self._observe(config, events, sink)
                         config = self._directory.load()
                     if events.was_reset:
                         self._resets += 1
         except StoreError as error:
             raise FeedError(error.message, error.hint) from error
 
-    async def _observe(
-        self, config: ClusterConfig, events: EventReader, client_load: LogTail, sink: Sink
-    ) -> None:
+    async def _observe(self, config: ClusterConfig, events: EventReader, sink: Sink) -> None:
         """Observe the nodes in `config` until they change or the cluster is reset."""
         remote = () if config.made_at else config.nodes  # all nodes, on a second host
         # Each node needs two connections and an open event file.
@@ -160,7 +156,7 @@ class LiveFeed:
             asyncio.ensure_future(self._follow_config(config, sink)),
             asyncio.ensure_future(self._follow_events(events, subscriptions, sink)),
             asyncio.ensure_future(self._follow_warnings(sink)),
-            asyncio.ensure_future(self._follow_client_load(client_load, sink)),
+            asyncio.ensure_future(self._follow_client_load(sink)),
             asyncio.ensure_future(checks.run(sink, self._roots_changed)),
             asyncio.ensure_future(key_checks.run(sink)),
             *(
@@ -189,12 +185,15 @@ class LiveFeed:
                 config = latest
                 self._reporter.on_config(sink, config, self._resets)
 
-    async def _follow_client_load(self, log: LogTail, sink: Sink) -> None:
-        """Deliver the past and new rows of kvctl's own load generators."""
+    async def _follow_client_load(self, sink: Sink) -> None:
         while True:
             await asyncio.sleep(FOLLOW_INTERVAL_S)
-            for row in parse_rows(log.new_lines()):
-                sink.observe(row)
+            self._report_client_load(sink)
+
+    def _report_client_load(self, sink: Sink) -> None:
+        """Deliver the rows that kvctl's own load generators have logged since the previous call."""
+        for row in parse_rows(self._client_load.new_lines()):
+            sink.observe(row)
 
     async def _follow_warnings(self, sink: Sink) -> None:
         """Run the checks of `kvctl status` every few seconds, and when a node changes state."""
@@ -231,6 +230,8 @@ class LiveFeed:
             replies = await self._poll(
                 socket, first_id, name, deadline=deadline, describe=not described_hash
             )
+            if not is_first:  # After a stall of the dashboard, a run would otherwise seem silent.
+                self._report_client_load(sink)
             status = replies.get(0)
             if not isinstance(status, StatusDone):
                 process = await asyncio.to_thread(self._look_up, name)

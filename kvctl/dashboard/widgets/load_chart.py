@@ -74,6 +74,8 @@ class _Series(NamedTuple):
     """The samples that the scales must cover, which exclude a preload or a cleanup."""
     successes: str
     failures: str
+    is_partial: bool = False
+    """Whether a run has stopped reporting, so that the current rate is a lower bound."""
 
 
 def chart_lines(context: RenderContext, size: tuple[int, int], node: str = "") -> list[Text]:
@@ -91,7 +93,8 @@ def chart_lines(context: RenderContext, size: tuple[int, int], node: str = "") -
     by_node = [view.nodes[name].load for name in ([node] if node else view.nodes)]
     if runs:
         by_run = [run.samples for run in runs]
-        series = _Series(by_run, by_run, "requests", "requests")
+        is_partial = any(run.is_silent(window.end_ms) and not run.is_in_setup for run in runs)
+        series = _Series(by_run, by_run, "requests", "requests", is_partial)
     else:
         series = _Series(by_node, list(map(view.without_setup, by_node)), "responses", "attempts")
     plots = _outcome_plots(series, window, plot_width, guides)
@@ -124,7 +127,9 @@ def _outcome_plots(
     prefix = "~" if summary.is_estimate else ""
     rate = "-" if summary.ok_per_s is None else prefix + _format_rate(summary.ok_per_s)
     steady = _without_bursts([bucket.ok for bucket in scaling], guides)
-    plots = [_Plot(ok, _scale_top(steady), OK, (f"{rate} ok", series.successes), weight=6)]
+    is_lower_bound = series.is_partial and summary.ok_per_s is not None
+    legend = (f"{rate} ok", "or more" if is_lower_bound else series.successes)
+    plots = [_Plot(ok, _scale_top(steady), OK, legend, weight=6)]
     for name, values, total, color in (
         ("rejected", rejected, summary.rejected, BAD),
         ("unknown", unknown, summary.unknown, WARN),

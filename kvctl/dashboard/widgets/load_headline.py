@@ -93,7 +93,7 @@ def _client_slowdowns(context: RenderContext, incidents: LoadIncidents) -> Itera
 
 
 def _unreported(context: RenderContext) -> Iterator[_Statement]:
-    """Point out the latest time for which a run that was killed or suspended has no figures."""
+    """Point out the runs that have stopped reporting, and the latest gap in a suspended one."""
     window = context.load_window
     runs = runs_in(context.view, window)
     silent = [run for run in runs if run.is_silent(window.end_ms) and not run.is_in_setup]
@@ -102,7 +102,7 @@ def _unreported(context: RenderContext) -> Iterator[_Statement]:
         since = format_time_of_day(max(run.reported_ms for run in silent))
         text = f"no report from {name_clients(silent)} since {since}; later requests are unknown"
         yield _Statement(Text(text, WARN))
-    elif gaps:
+    if gaps:
         gap, run = max(gaps, key=lambda pair: pair[0])
         since = format_time_of_day(gap.began_ms)
         text = f"no report from {run.source} for {_length(gap)} from {since}; requests unknown"
@@ -206,10 +206,11 @@ def _no_failed_attempts(context: RenderContext) -> Text:
     busy = [sample for sample in samples_in(histories, context.load_window) if not sample.is_idle]
     if any(sample.is_estimate for sample in busy):
         return Text("no failed attempts in the sample", DIM)
-    text = f"the nodes have reported no {'failed attempts' if busy else 'requests'}"
-    if (since_ms := context.counted_since_ms) is not None:
-        text += f" since {format_time_of_day(since_ms)}"
-    return Text(text, DIM)
+    if busy:  # Failures from before the first poll would be in the events.
+        return Text("the nodes have reported no failed attempts", DIM)
+    since_ms = context.counted_since_ms
+    since = "" if since_ms is None else f" since {format_time_of_day(since_ms)}"
+    return Text(f"the nodes have reported no requests{since}", DIM)
 
 
 def _unmeasured(context: RenderContext, incidents: Sequence[Incident]) -> list[Incident]:

@@ -20,6 +20,7 @@ from kvctl.lab.steps.settings import parse_settings
 from kvctl.lab.tui.app import LabApp
 from kvctl.lab.tui.cluster_view import build_view, cluster_observation, node_observations
 from kvctl.lab.tui.lookups import LabLookups
+from kvctl.processes.client_load import ClientLoad
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from tests.dashboard.search.sample_keys import (
     LINEARIZABLE_PREFIX,
@@ -110,10 +111,19 @@ def replay(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
             observations += (cluster_observation(run.cluster), *node_observations(run.cluster))
     observations += (*run.cluster.node_events, *build_view(run).operations)
     observations.append(LabLookups(run).conflicts())
+    observations += _client_rows(header.began_ms, run.cluster.wall_ms)
     recording = Recording(header, sorted(observations, key=lambda item: item.at_ms))
     feed = ReplayFeed(recording, clock=lambda: 0)
     feed.seek(recording.ended_ms)
     yield KvctlApp(feed, clock=lambda: 0, paints_per_s=0)
+
+
+def _client_rows(began_ms: int, ended_ms: int) -> Iterator[ClientLoad]:
+    """Yield the rows of a benchmark that is slow and then fails, and of traffic that is killed."""
+    yield ClientLoad(began_ms, 1000, "killed", "T", is_workload=True, ok=20, p99_ms=2)
+    for second, at_ms in enumerate(range(began_ms, ended_ms + 1, 1000)):
+        failed = {"rejected": 123_456, "unknown": 7890, "wrong": 1} if second > 3 else {}
+        yield ClientLoad(at_ms, 1000, "failing", "bench", True, ok=12_345, p99_ms=812.5, **failed)
 
 
 @contextmanager

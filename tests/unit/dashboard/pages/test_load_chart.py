@@ -87,6 +87,12 @@ def test_a_killed_benchmark_leaves_a_gap_until_other_clients_take_over() -> None
     assert "70/s ok" in "".join(chart(load.run(5, n1=served(70)).context()))
 
 
+def test_a_sum_that_lacks_a_killed_benchmark_is_a_lower_bound() -> None:
+    load = ScriptedLoad().clients(a=HEALTHY, b=HEALTHY).run(5, n1=SERVING)
+    assert "or more" not in "".join(chart(load.context()))
+    assert "or more" in "".join(chart(load.clients(a=HEALTHY).run(5, n1=SERVING).context()))
+
+
 def test_a_preload_sets_no_scale() -> None:
     load = ScriptedLoad().clients(a=SETUP).run(20, n1=served(5000, 300))
     context = load.clients(a=HEALTHY).run(5, n1=SERVING).context()

@@ -146,7 +146,7 @@ def test_a_slow_preload_is_no_incident() -> None:
 def test_a_quiet_page_says_since_when_it_has_been_counting() -> None:
     load = ScriptedLoad().run(2, n1=IDLE)
     assert headlines(load) == ["the nodes have reported no requests since TIME"]
-    assert headlines(load.run(310, n1=SERVING)) == ["the nodes have reported no failed attempts"]
+    assert headlines(load.run(2, n1=SERVING)) == ["the nodes have reported no failed attempts"]
 
 
 def test_rejections_are_an_alarm_only_if_nothing_succeeds() -> None:
@@ -197,6 +197,11 @@ def test_the_backlog_of_a_pause_raises_no_alarm_but_later_failures_do() -> None:
     load.event("n1", "was_stalled", stalled_ms=9000).run(1, n1=backlog, n2=IDLE)
     assert headlines(load) == ["700 attempts expired while a node was paused"]
     assert headlines(load.run(3, n1=RequestCounts(rejected=1)))[0].startswith("FAILING")
+
+
+def test_a_brief_stall_does_not_excuse_failures() -> None:
+    load = ScriptedLoad().event("n1", "was_stalled", stalled_ms=1600).run(1, n1=REJECTING)
+    assert headlines(load)[0].startswith("FAILING")
 
 
 def test_a_slow_node_is_reported_with_a_lower_bound() -> None:
