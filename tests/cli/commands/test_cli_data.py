@@ -156,7 +156,7 @@ def test_options_of_a_get_reach_the_client(
     line = "get k -r 3 --mode strict --via n2 --repair blocking --explain"
     kvctl(*line.split())
     options = {"r": 3, "mode": "strict", "repair": "blocking", "via": "n2", "explain": True}
-    assert store.calls_to("get") == [("k", {**options, "level": None})]
+    assert store.calls_to("get") == [("k", {**options, "level": None, "allow_stale": None})]
 
 
 def test_only_a_dash_reads_the_value_from_standard_input(kvctl: Command, store: FakeClient) -> None:

@@ -98,7 +98,7 @@ def test_a_quorum_that_arrives_just_in_time_beats_the_stale_value() -> None:
     store.cluster.pause("n2")
     with store.client.batch() as batch:
         read = batch.get(store.key, timeout_s=10)
-        while store.cluster.time_s < read.started_at + 9.5:
+        while not read.done and store.cluster.time_s < read.started_at + 9.5:
             batch.wait(0.05)
         assert not read.done
         store.cluster.resume("n1")
