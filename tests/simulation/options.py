@@ -286,7 +286,10 @@ class Options:
 def draw_options(seed: int, required: Collection[str] = ()) -> Options:
     """Return the options that this seed determines, with the `required` modes and focus."""
     rng = random.Random(seed)
-    modes = {name for name, (share, _) in MODES.items() if rng.random() < share}.union(required)
+    generators = {"late": random.Random(f"{seed} late")}  # This keeps the other pinned seeds valid.
+    modes = {
+        name for name, (share, _) in MODES.items() if generators.get(name, rng).random() < share
+    }.union(required)
     options = replace(_draw_base(seed, rng), focus=_draw_focus(seed, required))
     if options.focus:
         modes.update(FOCUSES[options.focus].modes)

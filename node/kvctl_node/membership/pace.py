@@ -17,7 +17,6 @@ from __future__ import annotations
 import math
 from collections import deque
 from enum import IntEnum
-from statistics import median_low
 from typing import Final
 
 SAMPLES: Final = 3
@@ -65,8 +64,9 @@ class RoundTrips:
 
     @property
     def median_s(self) -> float | None:
-        """The typical round trip, or None until there are two samples."""
-        return median_low(self._samples) if len(self._samples) > 1 else None
+        """The median round trip, which is the shorter of two samples, and None for fewer."""
+        count = len(self._samples)
+        return sorted(self._samples)[(count - 1) // 2] if count > 1 else None
 
     def add(self, sequence: int, round_trip_s: float, now_s: float) -> bool:
         """Record a probe's round trip. Return False if a newer probe has already been answered.
