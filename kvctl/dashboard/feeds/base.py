@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum
-from typing import Protocol
+from pathlib import Path
+from typing import Protocol, runtime_checkable
 
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -62,6 +63,14 @@ class Feed(Protocol):
         Raise `FeedError` if the feed cannot continue.
         """
         ...
+
+
+@runtime_checkable
+class ClientLoadFeed(Protocol):
+    """A feed that also delivers the rows that kvctl's own load generators append to a log."""
+
+    @property
+    def client_load_path(self) -> Path: ...
 
 
 Clock = Callable[[], int]

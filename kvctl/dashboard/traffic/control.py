@@ -19,7 +19,7 @@ from textual.app import App
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.dashboard.actions.controller import notify_read_only
 from kvctl.dashboard.feed_consumer import FeedMonitor
-from kvctl.dashboard.feeds.live import LiveFeed
+from kvctl.dashboard.feeds.base import ClientLoadFeed
 from kvctl.dashboard.model.fault_summary import lettered_sides
 from kvctl.dashboard.model.short_keys import new_traffic_prefix
 from kvctl.dashboard.status_messages import StatusReporter
@@ -184,7 +184,7 @@ class TrafficControl:
             notify_read_only(self._status, self._monitor)
         elif self._running is None:
             feed = self._monitor.feed
-            log_path = feed.client_load_path if isinstance(feed, LiveFeed) else None
+            log_path = feed.client_load_path if isinstance(feed, ClientLoadFeed) else None
             self._running = run = TrafficRun(self._open_engine, log_path)
             run.route(lettered_sides(self._monitor.view))
             self._status.show("started background traffic", OK, "press T to stop it")
