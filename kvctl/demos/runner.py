@@ -48,6 +48,7 @@ from kvctl.processes.polling import poll
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, CleanupFailure, Result, Verdict
 from kvctl.terminal.output import recording
+from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, cluster_arguments
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import shell_join, shell_quote
 
@@ -184,14 +185,18 @@ class ScenarioRunner:
                     executed.append((Step(), arguments, b"", self._delete_keys(arguments)))
         failures = []
         for step, arguments, stdin, result in executed:
-            line = shell_join("kvctl", *arguments)
-            self._reporter.on_command(line, 0.0)
+            self._reporter.on_command(shell_join("kvctl", *arguments), 0.0)
             if stdin:
                 self._reporter.on_notes([input_note(stdin)])
             self._show(result, arguments, None)
             if problem := _cleanup_problem(step, arguments, result):
-                failures.append(CleanupFailure(line, problem))
+                failures.append(CleanupFailure(self._shell_command(arguments), problem))
         return failures
+
+    def _shell_command(self, arguments: Sequence[str]) -> str:
+        """Return the command that repeats a step on the same cluster from any shell."""
+        cluster = "" if arguments[0] in CLUSTERLESS_COMMANDS else self._cluster
+        return shell_join("kvctl", *cluster_arguments(cluster), *arguments)
 
     def _delete_keys(self, arguments: Sequence[str]) -> CommandResult:
         """Run a workload's cleanup command, retrying while the nodes recover from a fault."""

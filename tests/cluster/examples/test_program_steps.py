@@ -81,7 +81,7 @@ def test_failed_cleanup_is_listed_and_keeps_the_verdict(
     result = run_in_process(three_nodes.name, arguments, b"")
     assert result.code == 0
     assert result.document(arguments)["cleanup_failures"] == [
-        {"command": "kvctl start n9", "problem": "exited with code 2"}
+        {"command": f"kvctl -c {three_nodes.name} start n9", "problem": "exited with code 2"}
     ]
 
 
