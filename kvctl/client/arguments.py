@@ -5,9 +5,9 @@ Invalid input raises `InvalidRequestError` or a subclass, before anything is sen
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping, Set
 from numbers import Integral, Real
-from typing import SupportsIndex
+from typing import Any, SupportsIndex
 
 from kvctl.client.operations import wrong_type_error
 from kvctl_node.causality.crdt import INTEGER_MAX, INTEGER_MIN
@@ -15,6 +15,15 @@ from kvctl_node.config.fixed_settings import KEY_SIZE_HINT
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
 _NUMBER = (float, int, Real)  # The concrete types are much faster to test.
+_STRING = (str, bytes, bytearray, memoryview)
+_NOT_A_PAIR = (*_STRING, Mapping, Set)
+"""Types that can be unpacked into two items, which are then not a key and its value."""
+
+Pairs = (
+    Iterable[tuple[str | bytes, bytes | str]]
+    | Mapping[str, bytes | str]
+    | Mapping[bytes, bytes | str]
+)
 
 
 def as_bytes(value: object, argument_name: str) -> bytes:
@@ -51,6 +60,43 @@ def unique_elements(elements: Iterable[str | bytes]) -> tuple[bytes, ...]:
     if not unique:
         raise InvalidRequestError("at least one element is required")
     return unique
+
+
+def iterate_pairs(pairs: Pairs) -> Iterator[tuple[str | bytes, bytes | str]]:
+    """Yield each key with its value. Raises `InvalidRequestError` at an item that is not a pair."""
+    if not isinstance(pairs, Iterable):
+        raise wrong_type_error(pairs, "`pairs` must be a mapping or an iterable of pairs")
+    mapping: Mapping[Any, bytes | str] | None = pairs if isinstance(pairs, Mapping) else None
+    item: Any
+    for item in pairs:
+        if type(item) is not tuple:  # A mapping's keys can be pairs too, as after `dict.fromkeys`.
+            if mapping is not None and isinstance(item, _STRING):
+                yield as_bytes(item, "key"), mapping[item]
+                continue
+            if isinstance(item, _NOT_A_PAIR):
+                raise _not_a_pair_error(item)
+        try:
+            key, value = item
+        except (TypeError, ValueError):
+            if mapping is not None:
+                raise wrong_type_error(item, "key must be bytes or str") from None
+            raise _not_a_pair_error(item) from None
+        yield key, value
+
+
+def _not_a_pair_error(item: object) -> InvalidRequestError:
+    return InvalidRequestError(
+        f"each item of `pairs` must be a (key, value) pair, not {item!r:.80}",
+        hint="pass `[(key, value), ...]` or `{key: value, ...}`",
+    )
+
+
+def check_keys(keys: object) -> None:
+    """Raise `InvalidRequestError` unless `keys` is an iterable other than a string to be split."""
+    if not isinstance(keys, Iterable) or (isinstance(keys, _STRING) and len(keys) > 1):
+        raise wrong_type_error(
+            keys, "`keys` must be an iterable of keys", hint="to read one key, pass `[key]`"
+        )
 
 
 def check_key(key: bytes, bytes_max: int) -> None:

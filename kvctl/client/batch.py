@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from numbers import Real
 from typing import TYPE_CHECKING, TypeVar, Unpack
 
-from kvctl.client.arguments import unique_elements
+from kvctl.client.arguments import Pairs, check_keys, iterate_pairs, unique_elements
 from kvctl.client.batch_protocols import ReadWriteBatch
 from kvctl.client.operations import (
     DELETE,
@@ -157,7 +157,7 @@ class Batch(ReadWriteBatch):
     @PUT.document
     def put_all(
         self,
-        pairs: Iterable[tuple[str | bytes, bytes | str]],
+        pairs: Pairs,
         *,
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[PutOptions],
@@ -167,7 +167,7 @@ class Batch(ReadWriteBatch):
         To get the outcomes, use `on_done`, `completed` or `failed`.
 
         Args:
-            pairs: An iterable that is consumed lazily, so the pairs before an invalid one are
+            pairs: A mapping or an iterable, consumed lazily, so the pairs before an invalid one are
                 submitted. If a callback raises an exception, the last pair taken may not have been
                 submitted.
             on_done: Called with the request when it completes, instead of the batch's callback.
@@ -175,16 +175,7 @@ class Batch(ReadWriteBatch):
         """
         write, value_bytes = self._builder.write, self._builder.value_bytes
         encoded = self._builder.encode_write(PUT, options)
-        if not isinstance(pairs, Iterable):
-            raise wrong_type_error(pairs, "`pairs` must be an iterable of (key, value) pairs")
-        for pair in pairs:
-            try:
-                key, value = pair
-            except (TypeError, ValueError):
-                raise InvalidRequestError(
-                    f"each item of `pairs` must be a (key, value) pair, not {pair!r:.80}",
-                    hint="to write a dict, pass its `items()`",
-                ) from None
+        for key, value in iterate_pairs(pairs):
             self._submit(write(key, value_bytes(value), encoded), on_done)
 
     @DELETE.document
@@ -395,8 +386,7 @@ class Batch(ReadWriteBatch):
             **options: See `GetOptions`.
         """
         get, encoded = self._builder.get, self._builder.encode_get(options)
-        if not isinstance(keys, Iterable):
-            raise wrong_type_error(keys, "`keys` must be an iterable of keys")
+        check_keys(keys)
         bytes_max = self._read_bytes_max
         for count, key in enumerate(keys):
             if count == FIRST_READS_MAX and not self._loop.is_in_turn:

@@ -10,6 +10,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol, Self, Unpack
 
+from kvctl.client.arguments import Pairs, check_keys, iterate_pairs
 from kvctl.client.operations import GetOptions, PutOptions, WriteOptions
 from kvctl.client.results import Version
 from kvctl_node.errors import StoreError
@@ -81,13 +82,13 @@ class WriteBatch(Protocol):
 
     def put_all(
         self,
-        pairs: Iterable[tuple[str | bytes, bytes | str]],
+        pairs: Pairs,
         *,
         on_done: OnWrite | None = None,
         **options: Unpack[PutOptions],
     ) -> None:
         """Submit a put for each (key, value) pair."""
-        for key, value in pairs:
+        for key, value in iterate_pairs(pairs):
             self.put(key, value, on_done=on_done, **options)
 
     @abstractmethod
@@ -138,13 +139,13 @@ class ReadWriteBatch(WriteBatch, Protocol):
 
     def put_all(
         self,
-        pairs: Iterable[tuple[str | bytes, bytes | str]],
+        pairs: Pairs,
         *,
         on_done: OnRequest | None = None,
         **options: Unpack[PutOptions],
     ) -> None:
         """Submit a put for each (key, value) pair."""
-        for key, value in pairs:
+        for key, value in iterate_pairs(pairs):
             self.put(key, value, on_done=on_done, **options)
 
     @abstractmethod
@@ -161,6 +162,7 @@ class ReadWriteBatch(WriteBatch, Protocol):
         **options: Unpack[GetOptions],
     ) -> None:
         """Submit a get for each key."""
+        check_keys(keys)
         for key in keys:
             self.get(key, on_done=on_done, **options)
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from kvctl.client import batch as batch_module
+from kvctl.client.batch_protocols import ReadWriteBatch, WriteBatch
 from kvctl.transfer.formats.reader_types import LoadedRecord, with_new_dots
 from kvctl_node.causality import backup_restore
 from kvctl_node.errors import InvalidRequestError, TooLargeError
@@ -111,6 +112,45 @@ def test_room_and_wait_follow_the_outstanding_requests(
         batch.wait(100)
         assert (batch.outstanding, batch.room) == (0, 5)
         assert store.wall() - began_s < 5
+
+
+# The batches of Cassandra, the lab and the external stores inherit the methods of the protocols.
+PUT_ALL = pytest.mark.parametrize("owner", [batch_module.Batch, ReadWriteBatch, WriteBatch])
+
+
+@PUT_ALL
+def test_put_all_accepts_a_mapping_and_any_ordered_pair(store: SimulatedStore, owner: Any) -> None:
+    with store.client.batch() as batch:
+        owner.put_all(batch, {"US": "United States", b"FR": b"France"})
+        owner.put_all(batch, [["list", "1"], iter(("iterator", "2"))])
+        owner.put_all(batch, dict.fromkeys([("unique", "3")]))
+    assert {key: store.values(key) for key in store.stored_keys()} == {
+        "US": [b"United States"],
+        "FR": [b"France"],
+        "list": [b"1"],
+        "iterator": [b"2"],
+        "unique": [b"3"],
+    }
+
+
+@PUT_ALL
+def test_put_all_does_not_unpack_a_string_or_a_record(store: SimulatedStore, owner: Any) -> None:
+    with store.client.batch() as batch:
+        for pairs in (("US", "CA"), "US", [b"US"], [{"key": "a", "value": "b"}], [{"a", "b"}]):
+            with pytest.raises(InvalidRequestError, match="pair"):
+                owner.put_all(batch, pairs)
+    assert store.stored_keys() == []
+
+
+@pytest.mark.parametrize("owner", [batch_module.Batch, ReadWriteBatch])
+def test_get_all_does_not_split_a_string(store: SimulatedStore, owner: Any) -> None:
+    done: list[Any] = []
+    with store.client.batch(on_done=done.append) as batch:
+        for keys in ("user:1", b"user:1"):
+            with pytest.raises(InvalidRequestError, match="iterable of keys"):
+                owner.get_all(batch, keys)
+        owner.get_all(batch, "k")
+    assert [request.key for request in done] == [b"k"]
 
 
 def test_invalid_arguments_are_rejected_without_a_request(store: SimulatedStore) -> None:
