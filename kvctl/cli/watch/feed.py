@@ -79,6 +79,8 @@ class ChangeFeed:
         self._warn = warn
         self._logs: dict[str, EventCursor] = {}
         self._dropped: set[str] = set()
+        self._removed: set[str] = set()
+        """The nodes that have logged their own removal, and have not joined again."""
         self._departed: dict[str, int] = {}
         """The event count that the other nodes know for each node that has left."""
         self._next_refresh_s = 0.0
@@ -144,9 +146,15 @@ class ChangeFeed:
     def _warn_if_erased(self, event: NodeEvent, previous: NodeEvent | None) -> None:
         if event.seq == 1 and position_of(event) <= position_of(previous):
             self._warn(f"{event.node} was reset, so keys may have been erased", RESTART_HINT)
-        elif event.kind == "rebuild_started" and event.fields["reason"] == RebuildReason.WIPED:
-            message = f"{event.node} was wiped, which erased any keys that no other node holds"
-            self._warn(message, RESTART_HINT)
+        elif event.kind == "removed_from_cluster":
+            self._removed.add(event.node)
+        elif event.kind == "rebuild_started":
+            # A new node that reuses a name also reports a wiped disk. A wipe keeps the event log.
+            is_joining = previous is None or event.node in self._removed
+            self._removed.discard(event.node)
+            if event.fields["reason"] == RebuildReason.WIPED and not is_joining:
+                message = f"{event.node} was wiped, which erased any keys that no other node holds"
+                self._warn(message, RESTART_HINT)
 
     def _seek(self, after: dict[str, EventPosition] | None) -> None:
         if after is None:

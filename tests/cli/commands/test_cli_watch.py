@@ -18,6 +18,7 @@ from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.events import read_event
 
 
@@ -225,6 +226,32 @@ def test_a_reset_causes_a_warning_but_a_restart_does_not(cluster: EventLogCluste
         cluster.log("n1").unlink()
         cluster.append_events("n1", 1)
         assert (drain(feed), warn.call_count) == (["n1:1"], 1)
+
+
+@pytest.mark.parametrize("is_lagging", [False, True])
+def test_a_wipe_causes_a_warning_but_a_reused_node_name_does_not(
+    cluster: EventLogCluster, is_lagging: bool
+) -> None:
+    warn, empty_disk = Mock(), {"kind": "rebuild_started", "reason": RebuildReason.WIPED}
+    with closing(ChangeFeed(cluster.directory, None, warn=warn)) as feed:
+        cluster.append_events("n2", 2, kind="removed_from_cluster")
+        assert drain(feed) == ["n2:2"]
+        cluster.set_nodes("n1")
+        if not is_lagging:
+            drain(feed)
+        cluster.set_nodes("n1", "n2")
+        cluster.append_events("n2", 1, generation=2, **empty_disk)
+        assert (drain(feed), warn.call_count) == (["n2:1"], 0)
+        cluster.append_events("n2", 1, generation=3, **empty_disk)
+        assert (drain(feed), warn.call_count) == (["n2:1"], 1)
+
+
+def test_a_watch_that_starts_after_a_removal_reports_no_wipe(cluster: EventLogCluster) -> None:
+    warn = Mock()
+    with closing(ChangeFeed(cluster.directory, None, warn=warn)) as feed:
+        cluster.set_nodes("n1", "n2", "n3")
+        cluster.append_events("n3", 1, kind="rebuild_started", reason=RebuildReason.WIPED)
+        assert (drain(feed), warn.call_count) == (["n3:1"], 0)
 
 
 def test_a_recreated_cluster_ends_the_feed(cluster: EventLogCluster) -> None:
