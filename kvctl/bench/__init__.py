@@ -10,6 +10,7 @@
 * `schedule`: when the requests are due, if the rate is fixed.
 * `read_back`: the final check for lost keys.
 * `cleanup`: deletes the keys that benchmarks wrote, and no others.
+* `run_lock`: marks a run as in progress, so that a cleanup spares its keys.
 * `bulk_writes`: retries the writes of the preload and the cleanup under backpressure.
 * `worker`: runs a client in a separate process.
 * `histogram`: stores latencies in bounded memory, with an error of at most 1%.

@@ -6,18 +6,24 @@ earlier release writes to that key.
 
 A counter has no room for a checksum. It belongs to a benchmark if its run ID is long enough to be
 random, and the same client has counters 0 and 1. A run creates those two first, and a cleanup
-deletes them last, so that a cleanup that fails halfway can be repeated.
+deletes them last, so that a cleanup that fails halfway can be repeated. A run ID of decimal
+digits may be a date or a build number, so its counters are deleted only if the user names the run.
+The same goes for all keys of a run that is still in progress.
 """
 
 from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from enum import Enum, auto
+from functools import cache
+from random import SystemRandom
 from typing import Protocol
 
 from kvctl.bench.bulk_writes import write_all
+from kvctl.bench.run_lock import is_running
 from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
 from kvctl.client import Client, GetResult
 from kvctl.client.batch_protocols import BatchClient, KeyRecord
@@ -42,6 +48,22 @@ class CleanupClient(BatchClient, Protocol):
     def scan(self, prefix: str, *, keys_only: bool = False) -> Iterable[KeyRecord]: ...
 
 
+class Spared(Enum):
+    """The reason why a cleanup of all runs keeps the keys of one."""
+
+    RUNNING = auto()
+    AMBIGUOUS = auto()
+    """The keys are counters, and the run ID could be a number that the user chose."""
+
+
+def new_run_id() -> int:
+    """Return a random run ID by which a cleanup can recognize the run's counters."""
+    while True:
+        run = SystemRandom().randrange(_RANDOM_RUN_MIN, 2**32)
+        if not f"{run:x}".isdigit():
+            return run
+
+
 def parse_run_id(text: str) -> int:
     """Parse a run ID as it appears in a key, or raise `InvalidRequestError`."""
     if not re.fullmatch("[0-9a-f]{1,8}", text):
@@ -53,12 +75,17 @@ def parse_run_id(text: str) -> int:
 
 
 def remove_keys(
-    client: CleanupClient, run: int | None = None, *, check_values: bool = False
+    client: CleanupClient,
+    run: int | None = None,
+    *,
+    check_values: bool = False,
+    on_spared: Callable[[Spared, list[str]], None] = lambda reason, runs: None,
 ) -> int:
     """Delete the keys of one run, or of all runs if `run` is None, and return their number.
 
     Set `check_values` if the user has supplied `run`, which may then match the user's own keys.
-    Raise the error of the first delete that failed.
+    `on_spared` receives the IDs of the runs whose keys are kept, once for each reason. Raise the
+    error of the first delete that failed.
     """
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
     if isinstance(client, Client):
@@ -67,10 +94,29 @@ def remove_keys(
         records: Iterable[KeyRecord] = _benchmark_records(client.scan(prefix))
     else:
         records = client.scan(prefix, keys_only=True)
+    if run is None:
+        records = _without_spared(records, on_spared)
     options = {record.key: _delete_options(client, record) for record in records}
     _delete(client, [key for key in options if key not in _first_keys(key)], options)
     _delete(client, [key for key in options if key in _first_keys(key)], options)
     return len(options)
+
+
+def _without_spared(
+    records: Iterable[KeyRecord], on_spared: Callable[[Spared, list[str]], None]
+) -> Iterator[KeyRecord]:
+    has_lock = cache(is_running)
+    spared: dict[Spared, set[str]] = {}
+    for record in records:
+        run = record.text.split("/")[1]
+        if has_lock(int(run, 16)):
+            spared.setdefault(Spared.RUNNING, set()).add(run)
+        elif run.isdigit() and _is_counter(record):
+            spared.setdefault(Spared.AMBIGUOUS, set()).add(run)
+        else:
+            yield record
+    for reason, runs in spared.items():
+        on_spared(reason, sorted(runs))
 
 
 def _wait_for_hints(client: Client) -> None:

@@ -18,12 +18,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from random import SystemRandom
 from typing import Any, Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
-from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.cleanup import new_run_id, remove_keys
 from kvctl.bench.control import serving_parent
 from kvctl.bench.echo_baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl.bench.histogram import LatencyHistogram
@@ -31,6 +30,7 @@ from kvctl.bench.meter import ERROR_SAMPLES, Measurement
 from kvctl.bench.progress import RunningBench, reporting_intervals
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.bench.read_back import BenchClient
+from kvctl.bench.run_lock import marked_as_running
 from kvctl.bench.worker import WorkerConfig, run_workers
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.bench.write_times import longest_gap_ms
@@ -112,11 +112,12 @@ def run_bench(
     Client errors propagate if the cluster is unreachable.
     """
     ensure_fd_limit(_FILES + _FILES_PER_CLIENT * clients, f"this benchmark ({clients} clients)")
-    with config.connect() as client:
+    with config.connect() as client, ExitStack() as stack:
         options = _resolve_options(config.options, client.usual_in_flight, clients)
         options.validate()
         config = replace(config, options=options)
         client.describe()  # Fail early if the cluster is unreachable.
+        stack.enter_context(marked_as_running(options.run))
         echo = _measure_baseline(client, config) if baseline else None
         report = _measure(client, config, clients, on_interval, publisher)
         if report.interrupted:
@@ -145,7 +146,7 @@ def _resolve_options(
         in_flight=options.in_flight or max(1, min(share, options.keys // 2)),
         rate=options.rate / clients,
         warm_up_s=min(WARM_UP_S_MAX, options.seconds * WARM_UP_SHARE),
-        run=SystemRandom().getrandbits(32),
+        run=new_run_id(),
     )
 
 

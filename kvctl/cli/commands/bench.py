@@ -8,12 +8,12 @@ from typing import Annotated, Any, Literal
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from kvctl.bench.cleanup import parse_run_id, remove_keys
+from kvctl.bench.cleanup import Spared, parse_run_id, remove_keys
 from kvctl.bench.interval_table import HEADER, format_interval, interval_remarks
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
-from kvctl.bench.workload import WorkloadOptions
+from kvctl.bench.workload import KEY_PREFIX, WorkloadOptions
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
@@ -24,6 +24,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.reports import BenchInterval
 from kvctl.terminal.output import Output, OutputFormat, Table
+from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S
 from kvctl_node.errors import InvalidRequestError
@@ -100,7 +101,7 @@ def bench(
     keep: Annotated[
         bool, "Keep the benchmark keys instead of deleting them after the run."
     ] = False,
-    cleanup: Annotated[bool, "Delete the keys left by earlier benchmarks, then exit."] = False,
+    cleanup: Annotated[bool, "Delete the keys left by finished benchmarks, then exit."] = False,
     run_id: Annotated[
         str | None, "ID", "Limit --cleanup to the run whose keys start with `bench/ID/`."
     ] = None,
@@ -217,8 +218,19 @@ def _print_summary(run: Invocation, report: BenchReport) -> None:
 
 
 def _clean_up(run: Invocation, target: str, at: DcOptions, run_id: int | None) -> None:
+    def warn(reason: Spared, runs: list[str]) -> None:
+        prefixes = summarize_list([f"{KEY_PREFIX}{name}/" for name in runs])
+        if reason is Spared.RUNNING:
+            run.out.warn(f"kept the keys under {prefixes}, which a running benchmark is using")
+            return
+        cleanup = run.suggest("bench", options=["--cleanup", "--run-id", runs[0]])
+        run.out.warn(
+            f"kept the counters under {prefixes}, which may be your own",
+            hint=f"if a benchmark wrote them, name its run, as in `{cleanup}`",
+        )
+
     with connect(run, target, at) as client, _publishing(run, target):
-        removed = remove_keys(client, run_id, check_values=True)
+        removed = remove_keys(client, run_id, check_values=True, on_spared=warn)
     if run.out.format is OutputFormat.TABLE and run.out.is_terminal:
         run.out.note(_cleanup_message(removed))
     else:

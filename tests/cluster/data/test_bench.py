@@ -58,7 +58,10 @@ def test_cleanup_deletes_only_what_a_benchmark_wrote(
         "bench/0083c2ed/1/0": "51200",
         "bench/b9266743/1/0": "pending......",
     }
-    counters = ("bench/runs", "bench/2025/10/0", "bench/20251017/9/30")
+    counters = (
+        *("bench/runs", "bench/2025/10/0", "bench/20251017/9/30"),
+        *("bench/20270103/1/0", "bench/20270103/1/1"),
+    )
     for key, value in values.items():
         client.put(key, value)
     for key in counters:
@@ -69,11 +72,14 @@ def test_cleanup_deletes_only_what_a_benchmark_wrote(
         options = f"--workload {workload} --time 20ms --keys 4 --keep"
         assert kvctl("bench", "-c", cluster.name, *options.split()).code == 0
 
-    assert kvctl("bench", "-c", cluster.name, "--cleanup").code == 0
+    outcome = kvctl("bench", "-c", cluster.name, "--cleanup")
     left = {record.text for record in client.scan("bench/")}
+    named = kvctl("bench", "-c", cluster.name, "--cleanup", "--run-id", "20270103")
     for key in left:
         client.delete(key)
-    assert left == {*values, *counters}
+    assert (outcome.code, left) == (0, {*values, *counters})
+    assert "--cleanup --run-id 20270103`" in outcome.stderr
+    assert int(named.text) == 2
 
 
 @pytest.mark.ci

@@ -21,6 +21,7 @@ pytestmark = pytest.mark.slow
 BENCH = "bench --rate 100 --keys 20 --verify"
 STOP: dict[str, Any] = {"stop": "load"}
 WAIT: dict[str, Any] = {"wait": "load"}
+ERASE = step("del --prefix bench/")
 
 
 @pytest.fixture(autouse=True)
@@ -63,7 +64,7 @@ def test_the_manual_example_tolerates_only_one_failure(
 @pytest.mark.ci
 def test_a_stopped_bench_finds_lost_writes(three_nodes: Cluster) -> None:
     load = step(f"{BENCH} --workload get --time 1h", background="load")
-    result = play(three_nodes, load, step("bench --cleanup"), STOP | {"check": equals(lost=0)})
+    result = play(three_nodes, load, ERASE, STOP | {"check": equals(lost=0)})
     assert (result["verdict"], result["checks"][-1]["found"]) == ("no", 20), result
 
 
@@ -148,7 +149,7 @@ def test_show_never_hides_lost_writes_or_wrong_responses(three_nodes: Cluster) -
     text = transcript(
         three_nodes,
         step(f"{BENCH} --workload get --time 1h", background="load"),
-        step("bench --cleanup"),
+        ERASE,
         {"sample": "load", "sleep": "0.2s", "within": "1m", "show": [], "check": wrong},
         STOP | {"exit": 1, "show": ["ops"]},
     )
@@ -161,7 +162,7 @@ def test_show_never_hides_lost_writes_or_wrong_responses(three_nodes: Cluster) -
 @pytest.mark.ci
 def test_a_run_that_ends_early_still_reports_wrong_responses(three_nodes: Cluster) -> None:
     load = step(f"{BENCH} --workload get --time 1h", background="load")
-    text = transcript(three_nodes, load, step("bench --cleanup"), script("sleep 1; false"), STOP)
+    text = transcript(three_nodes, load, ERASE, script("sleep 1; false"), STOP)
     assert re.search(r"warning: \d+ responses? wrong", text)
 
 
@@ -277,6 +278,18 @@ def test_cleanup_spares_the_keys_that_another_run_has_kept(three_nodes: Cluster)
     )
     assert run_json(three_nodes, "run", str(path))["verdict"] == "no"
     assert run_json(three_nodes, "bench", "--cleanup") == {"removed": 20}
+
+
+@pytest.mark.ci
+def test_cleanup_spares_the_keys_of_a_running_benchmark(three_nodes: Cluster) -> None:
+    result = play(
+        three_nodes,
+        step(f"{BENCH} --workload get --time 1h", background="load"),
+        step("bench --cleanup -o json", check=equals(removed=0)),
+        STOP | {"check": equals(lost=0)},
+    )
+    assert result["verdict"] == "holds", result
+    assert list(three_nodes.home.glob("bench-*")) == []
 
 
 def test_cleaning_up_one_run_spares_the_keys_of_the_user(three_nodes: Cluster) -> None:
