@@ -75,6 +75,14 @@ def test_prompt_reports_what_it_read_and_wrote(store: SimulatedStore) -> None:
     assert "hello" not in run("get k")
 
 
+def test_prompt_stores_an_empty_value_instead_of_deleting_the_key(store: SimulatedStore) -> None:
+    store.client.put("k", "old")
+    action = resolve_command(VIEW, "put", "k", "")
+    action.perform(store.engine)
+    assert store.values("k") == [b""]
+    assert tuple(action.words) == ("put", "k", "")
+
+
 @pytest.mark.parametrize(
     "line", ["get k", "put k v -w 3", "del k", "incr k 2", "incr k", "set add k a b"]
 )
