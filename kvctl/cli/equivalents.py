@@ -188,6 +188,14 @@ _COMMAND_NAMES = (
     Equivalent(["set get", "set ls", "set list", "set members"], "`get`"),
     Equivalent(["cas"], "`put --if-value V`"),
     Equivalent(["clusters"], "`ls`"),
+    Equivalent(
+        ["chaos"], "run `kvctl check` to test under random faults, or see `kvctl help failures`"
+    ),
+    Equivalent(
+        ["verify"],
+        "run `kvctl wait converged` to wait until the replicas agree, or `kvctl check` to test "
+        "the guarantees under faults",
+    ),
     Equivalent(["nodes", "members"], "`status`"),
     Equivalent(
         ["show", "view", "print", "display"],
@@ -276,8 +284,8 @@ _ARGUMENT_MISTAKES = (
     ),
     Equivalent(
         ["resolve ..."],
-        "run `kvctl resolve KEY --value VALUE` to store a new value, or use `--pick` to keep a "
-        "version",
+        "resolve one key at a time, and quote a value that contains spaces: "
+        "`kvctl resolve KEY 'TWO WORDS'`",
     ),
     Equivalent(["repair ..."], "run `kvctl repair NODE` to repair one node against all the others"),
     Equivalent(["up NODE"], "run `kvctl start NODE` to start a single node"),

@@ -63,6 +63,7 @@ def get(
         Capability.STALE_READS,
     ] = False,
     with_key: Annotated[bool, "Print key<TAB>value even for a single key."] = False,
+    newline: Annotated[bool, "End each value with a newline, unless it has one."] = False,
     wait_s: Annotated[Seconds | None, "--wait", "Time to wait for the key to exist."] = None,
     explain: Annotated[
         bool,
@@ -79,10 +80,10 @@ def get(
 ) -> ExitCode:
     """Print the value of a key.
 
-    For a single key, the value is written as raw bytes, except that non-printable characters are
-    escaped on a terminal. For several keys, each line has the form key<TAB>value. A counter's value
-    is its total, and a set has one line per element. The revision of a linearizable key and the
-    expiry of a value are shown on a terminal (on standard error) and with -o json.
+    For a single key, the value is written as raw bytes, with no newline added. On a terminal,
+    non-printable characters are escaped. For several keys, each line has the form key<TAB>value. A
+    counter's value is its total, and a set has one line per element. The revision of a linearizable
+    key and the expiry of a value are shown on a terminal (on standard error) and with -o json.
 
     In sloppy mode, a fallback node counts toward R only if it has the key. A get can therefore fail
     with exit code 3 while puts succeed, unless you or the cluster's settings allow stale reads.
@@ -96,6 +97,7 @@ def get(
     Examples:
       kvctl get user:1
       kvctl get photo > photo.jpg
+      kvctl get visits --newline >> visits.log
       kvctl get user:1 user:2 -o jsonl
       kvctl get job:7:result --wait 30s
       kvctl get user:1 --explain      show each replica's version and read path
@@ -112,14 +114,16 @@ def get(
     }  # fmt: skip
     connect = partial(_connect, run, at, r)
     is_only_key = len(keys) == 1 and not with_key
+    newline = newline or run.batch_line is not None
+    show = partial(_show_get, run, is_only_key=is_only_key, newline=newline)
     if wait_s is not None:
         from kvctl.cli.commands.get_wait import wait_for_key  # noqa: PLC0415 - only for --wait
 
         result = wait_for_key(run, connect, keys[0], options, wait_s)
-        return _show_results(run, keys, iter([result]), is_only_key=is_only_key)
+        return _show_results(run, keys, iter([result]), show)
     with connect() as client:
         results = _read_keys(run, client, keys, options, trace)
-        return _show_results(run, keys, results, is_only_key=is_only_key)
+        return _show_results(run, keys, results, show)
 
 
 @contextmanager
@@ -161,7 +165,10 @@ def _read_keys(
 
 
 def _show_results(
-    run: Invocation, keys: list[bytes], results: Iterator[GetResult], *, is_only_key: bool
+    run: Invocation,
+    keys: list[bytes],
+    results: Iterator[GetResult],
+    show: Callable[[GetResult], ExitCode],
 ) -> ExitCode:
     worst = ExitCode.DONE
     for key in keys:
@@ -171,7 +178,7 @@ def _show_results(
             if len(keys) > 1:
                 error.message = f"cannot read key '{abbreviate_key(key)}': {error.message}"
             raise
-        worst = max(worst, _show_get(run, result, is_only_key=is_only_key))
+        worst = max(worst, show(result))
     run.out.note_truncated()
     return worst
 
@@ -190,7 +197,7 @@ def _read_and_explain(
     return result
 
 
-def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitCode:
+def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool, newline: bool) -> ExitCode:
     is_table = run.out.format is OutputFormat.TABLE
     run.out.record(result.to_json)
     if run.out.is_json:
@@ -213,18 +220,18 @@ def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitC
         message = f"key '{result.text}' has {len(result.siblings)} conflicting versions"
         return run.report_error(ConflictError(message, hint=conflict_hint(result)))
     if not run.out.is_json:
-        _show_value(run, result, is_only_key=is_only_key)
+        _show_value(run, result, is_only_key=is_only_key, newline=newline)
     return ExitCode.DONE
 
 
-def _show_value(run: Invocation, result: GetResult, *, is_only_key: bool) -> None:
+def _show_value(run: Invocation, result: GetResult, *, is_only_key: bool, newline: bool) -> None:
     is_set = result.type == "set"
     for value in result.elements if is_set else [result.value or b""]:
         if not is_only_key:
             run.out.line(f"{escape_line(result.key)}\t{run.out.format_value(value)}")
         elif is_set:
             run.out.line(escape_line(value))
-        elif run.batch_line is not None and not value.endswith(b"\n"):
+        elif newline and not value.endswith(b"\n"):
             run.out.content(value + b"\n")
         else:
             run.out.content(value)

@@ -7,6 +7,8 @@ survives as a sibling.
 
 from __future__ import annotations
 
+import os
+import re
 import sys
 from typing import Annotated
 
@@ -27,6 +29,7 @@ from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.streams import is_stdin_piped
+from kvctl.text.command_hints import kvctl_command
 from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError
 
@@ -35,6 +38,7 @@ from kvctl_node.errors import InvalidRequestError
 def resolve(
     run: Invocation,
     key: Key,
+    new_value: Annotated[bytes | None, "VALUE", "Same as --value."] = None,
     *,
     pick: Annotated[str | None, "DOT", "Version to keep, such as n1:3."] = None,
     value: Annotated[bytes | None, "V", "New value that replaces all versions."] = None,
@@ -55,9 +59,14 @@ def resolve(
     Examples:
       kvctl resolve cart:7                    show the versions
       kvctl resolve cart:7 --pick n1:3        keep one of them
-      kvctl resolve cart:7 --value '[]'       replace them all
+      kvctl resolve cart:7 '[]'               replace them all
       kvctl resolve cart:7 --merge 'jq -s "map(.value//empty|fromjson)|add"'
     """
+    if new_value is not None and (pick, value, merge) != (None, None, None):
+        raise InvalidRequestError(
+            "VALUE cannot be used with --pick, --value or --merge", hint="omit one of them"
+        )
+    value = value if new_value is None else new_value
     check_mutually_exclusive(pick=pick, value=value, merge=merge)
     only_lists = pick is None and value is None and merge is None
     merge_problems: list[str] = []
@@ -70,6 +79,7 @@ def resolve(
                 run.out.json_line(current.to_json())
             run.out.note(f"key '{current.text}' has only one version; nothing to resolve")
             return ExitCode.DONE
+        _reject_ambiguous_value(current, os.fsdecode(new_value or b""))
         picked = None if pick is None else _picked_version(current, pick)
         if merge is not None:
             versions = (sibling.to_json() for sibling in current.siblings)
@@ -93,6 +103,22 @@ def resolve(
     if merge is None and value == b"-" and is_stdin_piped():
         _warn_about_dash(run, current.text)
     return ExitCode.DONE
+
+
+def _reject_ambiguous_value(current: GetResult, text: str) -> None:
+    """Reject a VALUE argument that seems to name a version, or standard input as in `put`."""
+    if text == "-":
+        raise InvalidRequestError(
+            "`resolve` does not read a value from standard input",
+            hint="use `--merge CMD` to store a command's output, or `--value -` to store a dash",
+        )
+    versions = [format_dot(version.dot) for version in current.siblings]
+    if text in versions or re.fullmatch(r"n[0-9]+:[0-9]+", text):
+        keep = kvctl_command("resolve", current.text, options=["--pick", text])
+        raise InvalidRequestError(
+            f"{text!r} looks like a version rather than a value",
+            hint=f"run `{keep}` to keep that version, or use --value to store the text",
+        )
 
 
 def _warn_about_merge(run: Invocation, key: str, value: bytes | None, problem: str) -> None:

@@ -45,6 +45,27 @@ def test_resolving_keeps_a_write_that_follows_the_read(
     assert simulated.values("cart") == [*kept, b"later"]
 
 
+def test_resolve_stores_a_value_argument_unless_it_is_ambiguous(
+    kvctl: Command, simulated: SimulatedStore
+) -> None:
+    simulated.write_siblings("cart", b"eggs", b"milk")
+    for ambiguous in (["n1:1"], ["n1:9"], ["-"], ["both", "--pick", "n1:1"], ["a", "--value", "b"]):
+        assert kvctl("resolve", "cart", *ambiguous).code == 2
+    assert simulated.values("cart") == [b"eggs", b"milk"]
+    assert kvctl("resolve", "cart", "both").code == 0
+    assert simulated.values("cart") == [b"both"]
+
+
+def test_get_ends_a_value_with_one_newline_on_request(
+    kvctl: Command, simulated: SimulatedStore
+) -> None:
+    for key, value in {"a": "10", "echoed": "20\n", "empty": ""}.items():
+        simulated.client.put(key, value)
+    lines = [kvctl("get", key, "--newline").text for key in ("a", "echoed", "empty", "absent")]
+    assert lines == ["10\n", "20\n", "\n", ""]
+    assert kvctl("get", "a").text == "10"
+
+
 def test_a_picked_version_keeps_its_expiry(kvctl: Command, simulated: SimulatedStore) -> None:
     simulated.client.put("cart", "eggs", via="n1", ttl_s=100)
     [picked] = simulated.client.get("cart").siblings

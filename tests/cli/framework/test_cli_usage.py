@@ -273,9 +273,9 @@ def test_each_foreign_name_has_one_equivalent() -> None:
         ("unrestore", NO_SUGGESTION),
         ("node add --weight 2", "did you mean --capacity?"),
         (
-            "resolve k v",
-            "run `kvctl resolve KEY --value VALUE` to store a new value, or use --pick to keep a "
-            "version",
+            "resolve k two words",
+            "resolve one key at a time, and quote a value that contains spaces: "
+            "`kvctl resolve KEY 'TWO WORDS'`",
         ),
         ("bring", "did you mean `ring`?"),
         *((word, NO_SUGGESTION) for word in ("sing", "login")),

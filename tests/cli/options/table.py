@@ -125,6 +125,7 @@ def _key_rows() -> Iterator[Row]:
         yield row("get user:1", f"--repair {mode}", called("client.get", repair=mode))
     yield row("get user:1", "--allow-stale", called("client.get", allow_stale=True))
     yield row("get user:1", "--with-key", prints("user:1\tann\n"))
+    yield row("get user:1", "--newline", prints("ann\n"))
     yield row("get absent", "--wait 1ms", called("client.get", key=b"absent"), code=124)
     yield _requests("get user:1 user:2 user:3", "-r --mode --via", "client.get", "batch.get")
     yield row("batch", "--keep-going", holds("k", b"v"), stdin=b"get k\nput k v", code=4)
