@@ -36,11 +36,17 @@ def merkle(
 ) -> ExitCode:
     """Compare two nodes' Merkle trees without repairing them.
 
+    A wiped node is rebuilt as soon as it starts, and a node that reconnects is repaired after five
+    seconds. To see a difference, hold the hints, let a replica miss a write, and compare right
+    after the heal, as in the last example.
+
     Examples:
       kvctl merkle n1 n2                   count the keys that differ
       kvctl merkle n1 n2 --partition 17    compare all leaves of one token range
       kvctl merkle n1 n2 --check           exit with code 1 if the nodes differ
       kvctl merkle n1 n2 --explain         show how differing keys are found
+      kvctl hints hold && kvctl isolate n2 && kvctl put user:1 new --via n1
+      kvctl heal && kvctl merkle n1 n2; kvctl hints release
     """
     row = run.engine.compare(one, other, partition, timeout_s=run.wait_timeout_s)
     run.out.ignore_broken_pipe = check  # The exit code is the result.

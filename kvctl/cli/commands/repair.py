@@ -24,6 +24,8 @@ from kvctl.errors import ExitCode
 from kvctl.schemas.replication import RangeComparison, RepairDocument
 from kvctl.terminal.output import OutputFormat, format_row
 from kvctl.terminal.progress import delayed_progress
+from kvctl_node.config.sections import RepairConfig
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
 
@@ -50,6 +52,7 @@ def repair(
       kvctl repair --dc b       bring data center b up to date
       kvctl repair --watch      show the progress of each pair
     """
+    _reject_hold_or_release(run, nodes)
     shown: list[ComparisonRow] = []
 
     def show_progress(progress: Rows) -> None:
@@ -83,6 +86,18 @@ def repair(
     if explain:
         run.out.explain(explain_exchanges(rows))
     return warn_if_interrupted(run, rows)
+
+
+def _reject_hold_or_release(run: Invocation, nodes: Names) -> None:
+    """Explain how to pause background repair, for a guess based on `hints hold`."""
+    if not nodes or nodes[0] not in ("hold", "release") or nodes[0] in run.engine.config.names:
+        return
+    interval_ms = 0 if nodes[0] == "hold" else RepairConfig().compare_interval_ms
+    raise InvalidRequestError(
+        f"unknown node {nodes[0]!r}",
+        hint=f"to turn background repair {'on' if interval_ms else 'off'}, run `kvctl config set "
+        f"repair.compare_interval_ms={interval_ms}`, and then `kvctl restart --all --rolling`",
+    )
 
 
 def _overall_progress(progress: Rows) -> list[RepairProgress]:

@@ -43,11 +43,12 @@ def hint_for_command(unknown: str, *following: str) -> str:
     words = _index().words(unknown)
     matches = search_commands(words)
     second = following[0].lower() if following else ""
+    is_miscased = name in COMMANDS and not COMMANDS[name].is_group  # `SET k v` means `put`.
     return (
         equivalent_hint(name, second)
         or _swapped_command_hint(name, following)
         or (_hint_for_phrase(name, second) if name not in COMMANDS else "")
-        or equivalent_hint(name, "...")
+        or (equivalent_hint(name, "...") if not is_miscased else "")
         or equivalent_hint(name)
         or equivalent_hint(*split_words(unknown))
         or did_you_mean(name, [known for known in COMMANDS if sorted(known) == sorted(name)], 0)

@@ -64,6 +64,9 @@ def test_autoscale_status_says_how_to_lift_the_cpu_limit(kvctl, shop):
         ("shutdown", "put, get"),
         ("flushall", "put, get"),
         ("putt", "`put`"),
+        ("PUT a b", "did you mean `put`?"),
+        ("INCR a", "did you mean `incr`?"),
+        ("SET a b", "`kvctl put KEY VALUE`"),
         ("put color #fff", "quote a value"),
     ],
 )
