@@ -45,6 +45,7 @@ PURE_FOR_KVCTL = (
     "kvctl_node.errors",
     "kvctl_node.is_later",
     "kvctl_node.membership.failure_detector.window_ms",
+    "kvctl_node.membership.pace",
     "kvctl_node.membership.rebuild_reason",
     "kvctl_node.replication.anti_entropy.merkle_pair.MerkleLevel",
     "kvctl_node.replication.anti_entropy.merkle_pair.hash_children",

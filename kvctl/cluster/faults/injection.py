@@ -201,7 +201,10 @@ class Network:
         if not awaited():  # A cluster that has never started has no keys to connect with.
             return
         with AdminClient(self._directory, config) as admin:
-            if missing := wait_for_links(admin, awaited, timeout_s=_LINK_TIMEOUT_S):
+            missing = wait_for_links(
+                admin, awaited, self.persisted_faults, timeout_s=_LINK_TIMEOUT_S
+            )
+            if missing:
                 self._caller.warn(f"stopped waiting after {_LINK_TIMEOUT_S:g}s: {missing}")
 
     def _wait_if_clock_healed(self, config: ClusterConfig, healed: Healed) -> None:

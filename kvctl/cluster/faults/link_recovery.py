@@ -2,7 +2,8 @@
 
 A node uses a peer again only once that peer has responded to a probe
 (`kvctl_node.membership.peer_health_check`). Other faults may remain, so only the links on which
-that response can arrive in time are awaited.
+that response can arrive in time are awaited. A node also avoids a peer that it finds late, so the
+wait includes the peer's pace, unless a remaining fault slows that link or either disk.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from itertools import permutations
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots, poll_interval_s
 from kvctl.processes.polling import poll
+from kvctl_node.membership.pace import LATE_LABELS
 from kvctl_node.protocol.admin_messages import FAULTS, NoArguments
 from kvctl_node.protocol.link_fault import Link, LinkFault
 
@@ -66,12 +68,33 @@ def recovering_links(
     ]
 
 
+def slowed_links(links: Iterable[Link], remaining: Iterable[LinkFault]) -> set[Link]:
+    """Return those of `links` on which the `remaining` faults delay a probe or its response."""
+    delayed: set[Link] = set()
+    slow_disks: set[str] = set()
+    for fault in remaining:
+        if fault.disk_delay_ms:
+            slow_disks.update(fault.nodes or ())
+        if fault.messages in ("", "ping") and (fault.delay_ms or fault.jitter_ms):
+            delayed.update(fault.node_links)
+    return {
+        link
+        for link in links
+        if link in delayed or link[::-1] in delayed or not slow_disks.isdisjoint(link)
+    }
+
+
 def wait_for_links(
-    nodes: AdminClient, awaited: Callable[[], Sequence[Link]], *, timeout_s: float
+    nodes: AdminClient,
+    awaited: Callable[[], Sequence[Link]],
+    remaining: Callable[[], Iterable[LinkFault]] = tuple,
+    *,
+    timeout_s: float,
 ) -> str:
     """Wait until the links are usable. Return "", or on timeout the reason that one is not.
 
-    `awaited` is called in each round, because a node can exit or get a new fault during the wait.
+    `awaited` and `remaining`, which returns the active faults, are called in each round, because a
+    node can exit or get a new fault during the wait.
     """
     started_s = time.monotonic()
     missing = ""
@@ -81,13 +104,16 @@ def wait_for_links(
         nodes.query(names, FAULTS, may_refuse=True)  # A resumed node now rereads its fault file.
         waited_ms = (time.monotonic() - started_s) * 1000
         snapshots = nodes.connections.query_status(names, timeout_s=RESPONSE_TIMEOUT_S)
-        if not (missing := check_links(snapshots, links, waited_ms)):
+        slowed = slowed_links(links, remaining())
+        if not (missing := check_links(snapshots, links, waited_ms, slowed)):
             break
     return missing
 
 
-def check_links(snapshots: Snapshots, links: Sequence[Link], waited_ms: float) -> str:
-    """Return the reason that a link is not usable yet, or "" if all are.
+def check_links(
+    snapshots: Snapshots, links: Sequence[Link], waited_ms: float, slowed: Collection[Link] = ()
+) -> str:
+    """Return the reason that a link is not usable yet, or "" if all are. `slowed` ones may be late.
 
     A probe that is older than the wait may have been lost to the fault, and can still time out.
     A node that is blocked, checking its disk or not a member is unreachable for reasons of its own,
@@ -104,4 +130,6 @@ def check_links(snapshots: Snapshots, links: Sequence[Link], waited_ms: float) -
         view = own.peers[peer]
         if not view.reachable or (view.unanswered_ms or 0) > waited_ms:
             return f"{node} cannot reach {peer}"
+        if view.pace in LATE_LABELS and (node, peer) not in slowed:
+            return f"{node} still finds {peer} {view.pace}"
     return ""

@@ -42,6 +42,7 @@ class Pace(IntEnum):
         return self.name.lower().replace("_", " ")
 
 
+LATE_LABELS: Final = frozenset((Pace.LATE.label, Pace.TOO_LATE.label))
 _THRESHOLDS: Final = ((Pace.TOO_LATE, 0.95, 0.85), (Pace.LATE, 0.4, 0.3))
 """Each pace, with the shares of the timeout at which it begins and below which it ends."""
 

@@ -12,6 +12,7 @@ from kvctl.cluster.faults.link_recovery import (
     check_links,
     disconnected_nodes,
     recovering_links,
+    slowed_links,
     wait_for_links,
 )
 from kvctl_node.protocol.link_fault import LinkFault
@@ -75,6 +76,23 @@ def test_link_is_awaited_unless_a_fault_breaks_its_probes(
 )
 def test_check_links(nodes: dict[str, NodeSnapshot], reason: str) -> None:
     assert check_links(nodes, LINKS, waited_ms=50) == reason
+
+
+@pytest.mark.parametrize(
+    ("remaining", "is_awaited"),
+    [
+        ([], True),
+        ([fault("n1>n3", delay_ms=900), fault("n1>n2", delay_ms=900, messages="put")], True),
+        ([fault("n2>n1", delay_ms=900)], False),
+        ([fault(nodes=["n1"], disk_delay_ms=500)], False),
+    ],
+)
+def test_late_peer_is_awaited_unless_a_fault_slows_it(
+    remaining: list[LinkFault], is_awaited: bool
+) -> None:
+    nodes = snapshots({"reachable": True, "pace": "too late"})
+    reason = check_links(nodes, LINKS, 50, slowed_links(LINKS, remaining))
+    assert reason == ("n1 still finds n2 too late" if is_awaited else "")
 
 
 def test_wait_ends_when_the_links_work_or_are_no_longer_awaited() -> None:
