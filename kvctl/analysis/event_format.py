@@ -28,12 +28,15 @@ from kvctl_node.protocol.events import NodeEvent
 
 OUTAGE_KINDS = frozenset(("member_suspected", "member_down", "peer_unreachable"))
 RECOVERY_KINDS = frozenset(("member_alive", "member_refuted", "peer_reachable"))
+PACE_KINDS = frozenset(("peer_late", "peer_prompt"))
 GROUP_GAP_MAX_MS = 10_000
 """The longest gap between consecutive events of a group."""
 
 _SUBJECT_FIELDS = {
     "hint_stored": "target",
     "hint_delivered": "target",
+    "peer_late": "peer",
+    "peer_prompt": "peer",
     "member_left": "member",
     "member_new_disk": "member",
     "map_learned": "epoch",
@@ -121,7 +124,11 @@ def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
 
 def _continues(group: EventGroup, event: NodeEvent) -> bool:
     is_new_setting = event.kind == "quorum_changed" and event.fields != group[-1].fields
-    return _is_within_gap(group, event) and not is_new_setting
+    is_new_pace = event.kind in PACE_KINDS and (
+        event.fields.get("pace") != group[-1].fields.get("pace")
+        or any(earlier.node == event.node for earlier in group)
+    )
+    return _is_within_gap(group, event) and not (is_new_setting or is_new_pace)
 
 
 def _is_within_gap(group: EventGroup, event: NodeEvent) -> bool:

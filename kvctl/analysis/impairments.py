@@ -22,12 +22,21 @@ from kvctl.analysis.cluster_view.connectivity import (
     rebuilding_ranges,
 )
 from kvctl_node.config.sections import TimingConfig
+from kvctl_node.membership.pace import COMMITS_PER_WRITE, Pace, next_pace
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
 
 CLIENT_TIMEOUT_MS = 5000
 """The default timeout of kvctl's clients."""
 _REQUEST_MESSAGES = ("", "put", "put-ack", "get", "get-reply")
+
+
+def loses_requests_at_random(faults: Iterable[LinkFault]) -> bool:
+    """Return whether a fault loses some requests but not all, which no prediction covers."""
+    return any(
+        0 < fault.loss < 1 and fault.messages in _REQUEST_MESSAGES and not fault.first
+        for fault in faults
+    )
 
 
 @dataclass(frozen=True)
@@ -45,6 +54,8 @@ class Impairments:
     not_coordinating: frozenset[str] = frozenset()
     """The nodes that reject all client requests."""
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms
+    measuring: frozenset[str] = frozenset()
+    """The nodes whose release measures the pace of its peers."""
 
     @classmethod
     def from_reports(
@@ -70,6 +81,7 @@ class Impairments:
                 if node.clock_disputed or node.screening or node.blocked
             ),
             replica_timeout_ms,
+            frozenset(name for name, node in nodes if node.commit_ms is not None),
         )
 
     @cached_property
@@ -88,6 +100,29 @@ class Impairments:
             and self.delay_ms("", CLIENT, name, CLIENT) < CLIENT_TIMEOUT_MS
         )
 
+    @cached_property
+    def late(self) -> Mapping[str, Mapping[str, Pace]]:
+        """The reachable nodes that each node will find late or too late, possibly including itself.
+
+        A node that finds all of its peers prompt has no entry.
+        """
+        late: defaultdict[str, dict[str, Pace]] = defaultdict(dict)
+        for node in self.measuring if self.faults else ():
+            for peer in self.reach[node]:
+                commit_ms = self._commit_ms[peer] if peer in self.measuring else 0
+                round_trip_ms = self.delay_ms("ping", node, peer, node)
+                response_ms = max(round_trip_ms, COMMITS_PER_WRITE * commit_ms)
+                if pace := next_pace(Pace.PROMPT, response_ms, self.replica_timeout_ms):
+                    late[node][peer] = pace
+        return dict(late)
+
+    def bypassable(self, node: str) -> set[str]:
+        """Return the peers that a node replaces with prompt fallback nodes, if it has any."""
+        late = self.late.get(node, {})
+        if node in late or len(late) == len(self.reach[node]) - 1:  # It is the slow one itself.
+            return set()
+        return {peer for peer, pace in late.items() if pace is Pace.TOO_LATE}
+
     def delay_ms(self, kind: str, *path: str) -> float:
         """Return the least time that a kind of message takes along a path of nodes."""
         delays, total = self._delays_ms, 0.0
@@ -100,7 +135,7 @@ class Impairments:
         there = self.delay_ms("get", coordinator, replica)
         return there + self.delay_ms("get-reply", replica, coordinator) < self.replica_timeout_ms
 
-    def answers_put(self, *path: str) -> bool:
+    def answers_put(self, *path: str, rounds: int = 1) -> bool:
         """Return whether a reachable replica responds to a write in time, if only to reject it.
 
         `path` leads from the coordinator to the replica. Each node commits before it sends.
@@ -110,7 +145,7 @@ class Impairments:
         if replica == coordinator:
             return commits < CLIENT_TIMEOUT_MS
         network = self.delay_ms("put", *path) + self.delay_ms("put-ack", replica, coordinator)
-        return commits + network < self.replica_timeout_ms
+        return commits + rounds * network < self.replica_timeout_ms
 
     def can_forward(self, sender: str, coordinator: str) -> bool:
         """Return whether a forwarded request and its response arrive in time."""

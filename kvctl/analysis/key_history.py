@@ -54,6 +54,8 @@ class Write(WriteClock, frozen=True, kw_only=True, rename=_EVENT_FIELDS):
     """The operation of an update: `increment`, `add` or `remove`."""
     away: tuple[str, ...] = ()
     """The primary replicas that the coordinator could not reach."""
+    bypassed: tuple[str, ...] = ()
+    """The reachable primary replicas that the coordinator left out because they were too late."""
     is_sure: bool = True
     """Whether the write was acknowledged. If not, the client got an indeterminate outcome."""
     versions: int | None = None
@@ -341,16 +343,17 @@ def _explain_concurrency(write: Write, others: Sequence[Write]) -> list[str]:
 def _describe_cut(write: Write, other: Write) -> str:
     """Describe the network cut that hid the write `other` from the coordinator of `write`.
 
-    The description names the nodes that stored `other` but were unreachable from that coordinator.
-    Return "" if there were no such nodes.
+    The description names the nodes that stored `other` but were unreachable from that coordinator,
+    or that it bypassed. Return "" if there were no such nodes.
     """
     holders = {other.node, *other.acked}
-    unreachable = sorted(holders.intersection(write.away))
-    return (
-        f"{write.node} could not reach {' or '.join(unreachable)} at the time."
-        if unreachable
-        else ""
-    )
+    if unreachable := sorted(holders.intersection(write.away)):
+        return f"{write.node} could not reach {' or '.join(unreachable)} at the time."
+    if bypassed := sorted(holders.intersection(write.bypassed)):
+        return (
+            f"{write.node} bypassed {join_with_and(bypassed)}, which had been responding too late."
+        )
+    return ""
 
 
 _REPLICATION_KINDS = frozenset(

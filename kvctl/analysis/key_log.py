@@ -107,7 +107,7 @@ class _Whereabouts:
             write = parse_write(event)
             self._involved.update(write.acked)
             # The coordinator stores the hint itself if it finds no fallback node.
-            holders = dict.fromkeys(write.away, write.node)
+            holders = dict.fromkeys((*write.away, *write.bypassed), write.node)
             holders |= {primary: holder for holder, primary in write.hinted.items()}
             for primary, holder in holders.items():
                 self._expect_hint(holder, primary)

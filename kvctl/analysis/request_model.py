@@ -5,15 +5,18 @@ mode, only primary replicas fill slots. In sloppy mode, the next reachable node 
 fallback for each missing primary (DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 4.6). The
 node coordinates the request if it fills a slot itself, and otherwise forwards it to one that does.
 
-* A put needs W nodes that store it in time. A node that answers probes keeps its slot even if its
-  disk is full or the put never reaches it. The put must also learn which versions it replaces,
-  from R primaries or, in sloppy mode, from every node that fills a slot.
+* In sloppy mode, a spare prompt fallback also takes the slot of a primary that is too late. A get
+  still asks that primary if the fallback lacks the key.
+* A put needs W nodes that store it in time. A node that answers probes in time keeps its slot even
+  if its disk is full or the put never reaches it. The put must also learn which versions it
+  replaces, from R primaries or, in sloppy mode, from every node that fills a slot.
 * Every key is readable if R primaries respond. If R is reached only with the help of fallback
   nodes, just the keys on those nodes are readable, because a key's absence from a fallback node
   does not prove that the key does not exist. A rebuilding primary is like a fallback node in this.
 * With `allow_stale`, a client falls back on any authoritative primary that serves clients.
 
-A linearizable key needs a majority of its authoritative primaries, for reads and for writes.
+A linearizable key needs a majority of its authoritative primaries, for reads and for writes. A
+write needs two round trips to them.
 
 With several data centers, a fallback node must be in the same data center as its primary, and the
 consistency level determines which data centers need a quorum.
@@ -33,6 +36,7 @@ from kvctl.analysis.impairments import Impairments
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.sections import permits_stale_read
+from kvctl_node.membership.pace import Pace
 from kvctl_node.ring.partition_map import PartitionMap
 
 
@@ -145,14 +149,15 @@ class _Range:
         self._level = "quorum"
         if isinstance(model.quorum, MultiDcQuorum):
             self._dcs, self._level = model.quorum.centers, model.quorum.level
-        self._plans: dict[frozenset[str], list[str]] = {}
+        self._plans: dict[frozenset[str] | str, list[str]] = {}
         self._by_coordinator: dict[str, RangeAvailability] = {}
         self.has_used_fallbacks = False
 
     @property
     def replicas_key(self) -> Hashable:
         """A key that is equal for ranges that differ only in their fallback nodes."""
-        return self._primaries if self._dcs else frozenset(self._primaries), self._authoritative
+        is_ordered = self._dcs or self._state.late
+        return self._primaries if is_ordered else frozenset(self._primaries), self._authoritative
 
     @property
     def fallbacks(self) -> tuple[str, ...]:
@@ -204,16 +209,25 @@ class _Range:
         first = next(iter(entries))
         if not self._dcs and len(state.reach[first]) == 1 < min(self._quorum.r, self._quorum.w):
             return  # An isolated node has no quorum.
+        if state.late:  # Nodes with the same reach can then have different plans.
+            for entry in entries:
+                yield from (entry,) if entry in self._plan(entry) else self._forward_targets(entry)
+            return
         plan = self._plan(first)
         yield from entries.intersection(plan)
-        if entries.issuperset(plan):
-            return
-        for entry in entries.difference(plan):
-            nodes = plan if self._level == "quorum" else self._near(entry, plan)
-            nodes = [name for name in nodes if name in self._primaries] or nodes
-            for target in self._near(entry, nodes) or nodes:
-                if state.can_forward(entry, target) and target in self._plan(target):
-                    yield target
+        if not entries.issuperset(plan):
+            for entry in entries.difference(plan):
+                yield from self._forward_targets(entry)
+
+    def _forward_targets(self, entry: str) -> Iterator[str]:
+        """Yield the nodes that may coordinate a request that `entry` forwards."""
+        plan, late = self._plan(entry), self._state.late.get(entry, {})
+        nodes = plan if self._level == "quorum" else self._near(entry, plan)
+        nodes = [name for name in nodes if name in self._primaries] or nodes
+        nodes = self._near(entry, nodes) or nodes
+        for target in [name for name in nodes if name not in late] or nodes:
+            if self._state.can_forward(entry, target) and target in self._plan(target):
+                yield target
 
     def _near(self, node: str, names: Iterable[str]) -> list[str]:
         """Return those of `names` that are in the data center of `node`."""
@@ -224,15 +238,30 @@ class _Range:
 
     def _plan(self, node: str) -> list[str]:
         """Return the nodes with which `node` fills the slots, starting with the primaries."""
-        reach = self._state.reach[node]
-        if reach not in self._plans:
-            plan = self._plans[reach] = [name for name in self._primaries if name in reach]
-            if self._quorum.mode != "strict" and len(plan) < min(len(reach), len(self._primaries)):
-                self.has_used_fallbacks = True
-                spare = list(filter(reach.__contains__, self.fallbacks))
-                for missing in set(self._primaries) - reach:
-                    plan += [name for name in self._near(missing, spare) if name not in plan][:1]
-        return self._plans[reach]
+        key = node if node in self._state.late else self._state.reach[node]
+        if key not in self._plans:
+            self._plans[key] = self._fill_slots(node)
+        return self._plans[key]
+
+    def _fill_slots(self, node: str) -> list[str]:
+        reach, late = self._state.reach[node], self._state.late.get(node, {})
+        plan = [name for name in self._primaries if name in reach]
+        bypassable = self._state.bypassable(node)
+        too_late = [name for name in plan if name in bypassable]
+        has_vacancy = len(plan) < min(len(reach), len(self._primaries))
+        if self._quorum.mode == "strict" or not (has_vacancy or too_late):
+            return plan
+        self.has_used_fallbacks = True
+        spare = list(filter(reach.__contains__, self.fallbacks))
+        spare.sort(key=lambda name: name != node and late.get(name) is Pace.TOO_LATE)
+        for missing in set(self._primaries) - reach:
+            plan += [name for name in self._near(missing, spare) if name not in plan][:1]
+        for primary in too_late:
+            usable = [name for name in self._near(primary, spare) if name not in (*plan, *late)]
+            if usable:
+                plan.remove(primary)
+                plan.append(usable[0])
+        return plan
 
     def _has_quorum(
         self, coordinator: str, nodes: Collection[str], needed: int, *, reads: bool = False
@@ -251,7 +280,9 @@ class _Range:
         return {name for name in plan if self._state.answers_get(coordinator, name)}
 
     def _reads(self, coordinator: str) -> ReadAvailability:
-        readers, r = self._readers(coordinator), self._quorum.r
+        state, readers, r = self._state, self._readers(coordinator), self._quorum.r
+        bypassed = state.bypassable(coordinator).intersection(self._primaries)
+        readers |= {name for name in bypassed if state.answers_get(coordinator, name)}
         if self._has_quorum(coordinator, readers & self._authoritative, r, reads=True):
             return ReadAvailability.ALL
         if (
@@ -263,7 +294,9 @@ class _Range:
 
     def _can_write(self, coordinator: str) -> bool:
         state, quorum, plan = self._state, self._quorum, self._plan(coordinator)
-        responded = {name for name in plan if state.answers_put(*self._path(coordinator, name))}
+        rounds = 2 if self._model.is_linearizable else 1
+        paths = (self._path(coordinator, name) for name in plan)
+        responded = {path[-1] for path in paths if state.answers_put(*path, rounds=rounds)}
         stored = responded - state.read_only
         has_quorum = self._has_quorum(coordinator, stored, quorum.w)
         if self._model.is_last_write_wins or not has_quorum:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from itertools import chain
 from typing import Literal, NamedTuple
 
 from kvctl.analysis.availability import Ranges, describe_availability, predicted_keys
+from kvctl.analysis.cluster_view.connectivity import observed_lateness
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.impairments import loses_requests_at_random
+from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 
@@ -44,7 +48,8 @@ def verdict(
     failures += [_describe_state(names, state) for state, names in failed_states.items()]
     failures += [_describe_warning(names, text) for text, names in warnings.items()]
 
-    notices = [_describe_state(names, state) for state, names in routine_states.items()]
+    notices = _describe_lateness(view, except_for={*chain(*failed_states.values())})
+    notices += [_describe_state(names, state) for state, names in routine_states.items()]
     if view.faults and len(sides) == 1:
         notices.append(pluralize(len(view.faults), "active fault"))
 
@@ -57,9 +62,23 @@ def verdict(
         effects = losses
     elif warnings or keyspaces or "corrupt" in failed_states:
         effects = [""]  # Requests may fail even though every range has its quorums.
+    elif loses_requests_at_random(view.faults.values()):
+        effects = ["requests can fail at random"]
     else:
         effects = [f"all {noun} are available"]
     return Verdict("failure" if failures or losses else "notice", _versions(causes, effects))
+
+
+def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[str]:
+    """Return a clause about the late nodes and one about the late links, if there are any."""
+    lateness, clauses = observed_lateness(view), []
+    if names := [name for name in lateness.nodes if name not in except_for]:
+        longest_ms = max(lateness.nodes[name].round_trip_ms for name in names)
+        clauses.append(_describe_state(names, f"late ({format_duration(longest_ms / 1000)})"))
+    if links := lateness.links:
+        subject = f"{len(links)} links are" if len(links) > 1 else f"{'<>'.join(min(links))} is"
+        clauses.append(f"{subject} late ({format_duration(max(links.values()) / 1000)})")
+    return clauses
 
 
 def _versions(causes: Sequence[str], effects: Sequence[str]) -> list[str]:

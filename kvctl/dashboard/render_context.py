@@ -13,6 +13,7 @@ from kvctl.analysis.cluster_view.connectivity import (
     broken_links,
     median_phis,
     node_conditions,
+    observed_lateness,
 )
 from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, Condition
 from kvctl.analysis.interventions import Intervention
@@ -25,6 +26,7 @@ from kvctl.dashboard.model.load_incidents import LoadIncidents, load_incidents
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
 from kvctl.dashboard.model.throughput_history import Window, charted_runs, choose_window
 from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.engine.lateness import Lateness
 
 
 @dataclass(frozen=True)
@@ -58,6 +60,10 @@ class RenderContext:
     @cached_property
     def phis(self) -> Mapping[str, float]:
         return median_phis(self.view)
+
+    @cached_property
+    def lateness(self) -> Lateness:
+        return observed_lateness(self.view)
 
     @cached_property
     def convergence(self) -> Convergence:

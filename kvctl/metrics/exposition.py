@@ -24,6 +24,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.engine.reports import NODE_STATES, ClusterStatus, NodeStatus
+from kvctl_node.membership.pace import LATE_LABELS
 from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S, OPERATIONS, RequestCounts
 from kvctl_node.protocol.status import NodeSnapshot
 
@@ -127,6 +128,23 @@ def _peer_reachability(node: NodeSnapshot) -> MetricValues:
     return {(("peer", name),): peer.reachable for name, peer in sorted(node.peers.items())}
 
 
+def _peer_lateness(node: NodeSnapshot) -> MetricValues:
+    peers = sorted(node.peers.items())
+    return {(("peer", name),): peer.pace in LATE_LABELS for name, peer in peers if peer.pace}
+
+
+def _peer_round_trips(node: NodeSnapshot) -> MetricValues:
+    return {
+        (("peer", name),): peer.round_trip_ms / 1000
+        for name, peer in sorted(node.peers.items())
+        if peer.round_trip_ms is not None
+    }
+
+
+def _commit_duration(node: NodeSnapshot) -> MetricValues:
+    return None if node.commit_ms is None else node.commit_ms / 1000
+
+
 def _bytes_sent_by_peer(node: NodeSnapshot) -> MetricValues:
     links = node.transport.links
     return {(("peer", name),): link.sent_bytes for name, link in sorted(links.items())}
@@ -142,6 +160,9 @@ requests_in_flight       gauge   Number of requests that the node is currently c
 generation               gauge   Number of times the node has started.
 accepts_writes           gauge   Whether the node accepts writes (1) or not (0).
 peer_reachable           gauge   Whether the node can reach the peer (1) or not (0).
+peer_late                gauge   Whether the node finds the reachable peer late (1) or not (0).
+peer_round_trip_seconds  gauge   Typical round trip to the peer, or its commit duration if longer.
+commit_seconds           gauge   Duration of the shorter of the node's last two commits.
 memtable_keys            gauge   Number of keys in the memtable.
 memtable_bytes           gauge   Size of the memtable in bytes.
 frozen_memtables         gauge   Number of memtables waiting to be flushed.
@@ -183,6 +204,9 @@ _SOURCES: dict[str, str | Reader] = {
     "requests_in_flight": "in_flight",
     "accepts_writes": _accepts_writes,
     "peer_reachable": _peer_reachability,
+    "peer_late": _peer_lateness,
+    "peer_round_trip_seconds": _peer_round_trips,
+    "commit_seconds": _commit_duration,
     "commit_log_bytes": "storage.log_bytes",
     "uptime_seconds": "uptime_s",
     "cpu_seconds": "cpu_s",
@@ -212,6 +236,7 @@ def _make_metric(name: str, kind: str, help_text: str) -> Metric:
 NODE_METRICS = tuple(_make_metric(*line.split(maxsplit=2)) for line in _TABLE.strip().splitlines())
 CLUSTER_METRICS = {
     "kvctl_node_state": (STATESET, "Current state of the node."),
+    "kvctl_node_late": (GAUGE, "Whether most peers find the node late, or its commits are slow."),
     "kvctl_node_share_ratio": (GAUGE, "Fraction of all range replicas assigned to the node."),
     "kvctl_quorum": (GAUGE, "Replication factor (N), read quorum (R) and write quorum (W)."),
 }
@@ -243,11 +268,18 @@ def _metric_families(
     """Yield the name, type, help text and samples of each metric that has samples."""
     quorum = status.quorum
     nodes: list[tuple[Labels, NodeStatus]] = [((("node", node.id),), node) for node in status.nodes]
+    snapshots = (node.snapshot for node in status.nodes if node.snapshot)
+    measured = {name for node in snapshots for name, peer in node.peers.items() if peer.pace}
     cluster_samples: dict[str, list[tuple[Labels, Value]]] = {
         "kvctl_node_state": [
             ((*node_labels, ("kvctl_node_state", state)), node.state == state)
             for node_labels, node in nodes
             for state in NODE_STATES
+        ],
+        "kvctl_node_late": [
+            (node_labels, bool(node.pace))
+            for node_labels, node in nodes
+            if node.pace or node.id in measured
         ],
         "kvctl_node_share_ratio": [(node_labels, node.share) for node_labels, node in nodes],
         "kvctl_quorum": [

@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType, convert
+from msgspec.structs import replace
 
 from kvctl.schemas.base import Document
 from kvctl_node.config import QuorumConfig
@@ -55,6 +56,19 @@ class NodeDocument(Placement, frozen=True, omit_defaults=True, forbid_unknown_fi
     transport: str = ""
     """How this command reached a built-in node: `unix` (a Unix socket) or `tcp`. Omitted if the
     node did not respond."""
+    pace: str = ""
+    """`late` (two round trips may exceed the replica timeout) or `too late` (one may), if most of
+    the node's peers measure that or it reports slow commits. Omitted otherwise, and if unknown."""
+    round_trip_ms: int | None = None
+    """The node's typical round trip, or the duration of its commits. Present only with `pace`."""
+
+
+class LateLinkDocument(Document):
+    """A link on which a node finds its peer late, although neither is late for most nodes."""
+
+    nodes: tuple[str, str]
+    round_trip_ms: int
+    """The longer of the round trips that the two nodes measure."""
 
 
 class UnavailableKeyspace(Document, kw_only=True):
@@ -105,6 +119,8 @@ class StatusDocument(Document, kw_only=True):
     """Which nodes have conflicting topologies. Present only if their responses prove a split."""
     slow_motion: bool | UnsetType = UNSET
     """Present, and true, only while a dashboard keeps any responding node in slow motion."""
+    late_links: tuple[LateLinkDocument, ...] | UnsetType = UNSET
+    """The late links between nodes that have no `pace`. Present only if there are any."""
 
 
 class BeliefDocument(Document, kw_only=True):
@@ -126,6 +142,11 @@ class BeliefDocument(Document, kw_only=True):
     """Nodes that report the member as unresponsive."""
     via: str | UnsetType = UNSET
     """Third node that relayed `heartbeat`, or "" if the heartbeat came from the member itself."""
+    pace: str | UnsetType = UNSET
+    """`late` or `too late`. Present only if the member is reachable but responds that slowly, which
+    can also be due to the viewing node's own links or disk."""
+    round_trip_ms: int | UnsetType | None = UNSET
+    """The member's typical round trip, or the duration of its commits. Present only with `pace`."""
 
     @classmethod
     def from_liveness(cls, belief: MemberBelief | BeliefDocument) -> BeliefDocument:
@@ -133,7 +154,8 @@ class BeliefDocument(Document, kw_only=True):
             return belief
         if belief.state == "left":
             return cls(state="left", generation=belief.generation)
-        return convert(belief, cls, from_attributes=True)
+        document = convert(belief, cls, from_attributes=True)
+        return document if belief.pace else replace(document, pace=UNSET, round_trip_ms=UNSET)
 
 
 class GossipDocument(Document):

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition, NodeView, Onset
+from kvctl.engine.lateness import Lateness, find_lateness
 from kvctl_node.protocol.link_fault import Link
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 
@@ -98,6 +99,12 @@ def peer_verdict(view: ClusterView, member: str, sides: Sides = ()) -> PeerVerdi
 def serving_nodes(view: ClusterView) -> tuple[str, ...]:
     """Return the nodes that responded to their last poll."""
     return tuple(name for name, node in view.nodes.items() if node.answers)
+
+
+def observed_lateness(view: ClusterView) -> Lateness:
+    """Return the nodes and links that are late, according to the responding nodes."""
+    snapshots = {name: view.nodes[name].snapshot for name in serving_nodes(view)}
+    return find_lateness(snapshots, view.replica_timeout_ms)
 
 
 def rebuilding_ranges(snapshots: Mapping[str, NodeSnapshot]) -> RebuildingRanges:

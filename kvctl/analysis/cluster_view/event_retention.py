@@ -10,13 +10,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from kvctl.analysis.event_format import OUTAGE_KINDS, RECOVERY_KINDS
+from kvctl.analysis.event_format import OUTAGE_KINDS, PACE_KINDS, RECOVERY_KINDS
 from kvctl.analysis.failure_periods import FAILURE_KIND, merge_reports
 from kvctl.analysis.interventions import INTERVENTION_KINDS
 from kvctl_node.protocol.events import NodeEvent
 
 _TOPICS = {
     **dict.fromkeys(OUTAGE_KINDS | RECOVERY_KINDS, "liveness"),
+    **dict.fromkeys(PACE_KINDS, "paces"),
     **dict.fromkeys(INTERVENTION_KINDS, "interventions"),
     **dict.fromkeys(("hint_stored", "hint_delivered", "hint_dropped"), "hints"),
     **dict.fromkeys(("sibling_created", "siblings_settled"), "siblings"),

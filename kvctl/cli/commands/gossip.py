@@ -16,11 +16,12 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.fault_text import format_effect, format_links
+from kvctl.engine.lateness import describe_lateness, lateness_of
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import read_events
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument
-from kvctl.terminal.output import Table
+from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, summarize_list
 from kvctl_node.membership.failure_detector import window_ms
@@ -51,8 +52,9 @@ def gossip(
     """Show which peers each node considers up, suspect or down.
 
     Each row shows how one responding node sees its peers: up, suspect, down or left. For a peer
-    that is suspect or down, the row also shows the time since its last heartbeat. A node's view
-    can be out of date; use `kvctl status` for the actual state of each process.
+    that is suspect or down, the row also shows the time since its last heartbeat, and for one
+    that is up but late, its round trip. A node whose own links are slow finds all its peers late.
+    A node's view can be out of date; use `kvctl status` for the actual state of each process.
 
     With --heartbeats, each cell starts with the newest counter that the row's node has received
     from that peer. `via` names the third node that relayed it.
@@ -105,6 +107,7 @@ def gossip(
             uses_fallbacks=uses_fallbacks,
         )
         run.out.explain(explanation)
+    _note_lateness(run, document)
     if silent:
         run.out.note(f"no response from {summarize_list(silent)}")
     can_explain = Capability.EXPLAIN in run.engine.capabilities
@@ -114,12 +117,30 @@ def gossip(
         )
 
 
+def _note_lateness(run: Invocation, document: GossipDocument) -> None:
+    """Say which nodes or links are to blame for the late peers in the table."""
+    has_late_peer = any(view.pace for row in document.views.values() for view in row.values())
+    if has_late_peer and run.out.format is OutputFormat.TABLE:
+        status, timing = run.engine.status(timeout_s=1.0), run.engine.config.timing
+        for text in describe_lateness(lateness_of(status, timing.replica_timeout_ms)):
+            run.out.note(text)
+
+
 def _format_liveness(liveness: MemberBelief | BeliefDocument | None) -> str:
     if liveness is None:
         return "-"
+    if lateness := _format_lateness(liveness):
+        return f"up ({lateness})"
     if liveness.state in ("up", "left") or liveness.age_ms is msgspec.UNSET:
         return liveness.state
     return f"{liveness.state} {format_duration(liveness.age_ms / 1000)}"
+
+
+def _format_lateness(liveness: MemberBelief | BeliefDocument) -> str:
+    """Return a text such as `late 1.4s` for a member that is up but late, or else ""."""
+    if liveness.state != "up" or not (liveness.pace and liveness.round_trip_ms):
+        return ""
+    return f"late {format_duration(liveness.round_trip_ms / 1000)}"
 
 
 def _format_counter(liveness: MemberBelief | BeliefDocument | None) -> str:
@@ -127,8 +148,8 @@ def _format_counter(liveness: MemberBelief | BeliefDocument | None) -> str:
     if liveness is None or not liveness.heartbeat:
         return "-"
     relay = f" via {liveness.via}" if liveness.via else ""
-    state = "" if liveness.state == "up" else f" ({liveness.state})"
-    return f"{liveness.heartbeat}{relay}{state}"
+    state = _format_lateness(liveness) if liveness.state == "up" else liveness.state
+    return f"{liveness.heartbeat}{relay}" + (f" ({state})" if state else "")
 
 
 def _explain_suspicion(

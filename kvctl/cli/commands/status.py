@@ -20,6 +20,7 @@ from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.lateness import describe_lateness, lateness_of
 from kvctl.engine.reports import JOINING, LEAVING, UP, ClusterStatus, describe_unavailable
 from kvctl.engine.status_warnings import merge_blocked, status_warnings
 from kvctl.errors import ClusterUnreachableError, ExitCode
@@ -51,9 +52,10 @@ def status(
     joining or leaving. KEYS counts the keys that a node stores as a primary replica or fallback
     node. A narrow terminal omits minor columns, which `-o plain` always has.
 
-    Injected faults and full disks are reported below the table, but the affected nodes still count
-    as up. --check-quorum takes both into account, and tolerates the loss of nodes that no quorum
-    needs. On Cassandra, a warning names each keyspace that has no quorum for some of its keys.
+    Injected faults, full disks and late nodes or links are reported below the table, but the
+    affected nodes still count as up. --check-quorum takes faults and full disks into account, and
+    tolerates the loss of nodes that no quorum needs. On Cassandra, a warning names each keyspace
+    that has no quorum for some of its keys.
 
     Examples:
       kvctl status                                    one row per node
@@ -110,7 +112,9 @@ def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) 
     columns: Columns = {
         "NODE": "id",
         **({"DC": "dc"} if any(node.dc for node in status.nodes) else {}),
-        "STATE": "state",
+        "STATE": lambda node: (
+            f"{node.state} ({node.pace})" if node.pace and is_table else node.state
+        ),
         ">PID": "pid",
         "ENDPOINT": lambda node: (
             node.endpoint.removeprefix("tcp://") if is_table else node.endpoint
@@ -146,6 +150,8 @@ def _show_notes(run: Invocation, status: ClusterStatus, failing: Iterable[str]) 
             run.out.note_if_table(str(warning))
         else:
             run.out.note(str(warning))
+    for text in describe_lateness(lateness_of(status, run.engine.config.timing.replica_timeout_ms)):
+        run.out.note(text)
     snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
     if holders := [name for name, snapshot in snapshots.items() if snapshot.hints_held]:
         remedy = REMEDIES[HintState.HELD]

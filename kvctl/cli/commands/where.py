@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated
 
 from kvctl.cli.context import Invocation
@@ -15,6 +15,7 @@ from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspa
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.lateness import describe_late_node, lateness_of
 from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
@@ -86,7 +87,10 @@ def where(
     if has_fallbacks and unreachable:
         _note_unused_fallbacks(run, placements)
     if has_fallbacks and sees_liveness and is_table and not run.out.quiet:
-        _note_unreachable(run, placements)
+        views = run.engine.gossip()
+        _note_unreachable(run, placements, responding=views)
+        if any(belief.pace for view in views.values() for belief in view.values()):
+            _note_bypassed(run, placements)
     if explain:
         _explain_placements(run, snapshot, keys)
 
@@ -120,15 +124,36 @@ def _note_unused_fallbacks(run: Invocation, placements: Sequence[PlaceDocument])
         )
 
 
-def _note_unreachable(run: Invocation, placements: Sequence[PlaceDocument]) -> None:
+def _note_unreachable(
+    run: Invocation, placements: Sequence[PlaceDocument], responding: Iterable[str]
+) -> None:
     """Note which listed nodes are not responding. The ring lists them regardless of liveness."""
-    silent = set(run.engine.config.names) - run.engine.gossip().keys()
+    silent = set(run.engine.config.names).difference(responding)
     if any(silent.intersection(placement.primaries) for placement in placements):
         # List every silent node, not only the replicas, because none can act as a fallback node.
         names = sorted(silent)
         command = f"kvctl where KEY --without {','.join(names)}"
         run.out.note_if_table(
             f"no response from {', '.join(names)}; run `{command}` to see the fallback nodes"
+        )
+
+
+def _note_bypassed(run: Invocation, placements: Sequence[PlaceDocument]) -> None:
+    """Note which listed replicas are so late that sloppy requests would rather use a fallback."""
+    config = run.engine.config
+    if config.quorum.mode == "strict":
+        return
+    lateness = lateness_of(run.engine.status(timeout_s=1.0), config.timing.replica_timeout_ms)
+    replaceable = {
+        name
+        for placement in placements
+        if placement.fallbacks and not placement.key.startswith(config.linearizable)
+        for name in placement.primaries
+    }
+    for name in sorted(replaceable & lateness.too_late):
+        run.out.note_if_table(
+            f"{describe_late_node(name, lateness.nodes[name])}; "
+            "requests bypass it if a prompt fallback node is spare"
         )
 
 

@@ -150,8 +150,8 @@ def _explain_fallbacks(
     else:
         where = " in its data center" if level else ""
         yield (
-            f"6. If a primary replica is unreachable, the first reachable fallback node{where}, if "
-            "there is one, takes its place and stores a hint."
+            f"6. If a primary replica is unreachable or too late, the first usable fallback node"
+            f"{where}, if there is one, takes its place and stores a hint."
         )
 
 
@@ -227,6 +227,10 @@ def explain_gossip(
         "directly or through gossip, and a second node reports the same."
     )
     yield "A single broken link is therefore not enough to mark a node down."
+    if any(view.pace for row in document.views.values() for view in row.values()):
+        yield "A peer is late if two round trips to it may exceed the replica timeout."
+        if uses_fallbacks:
+            yield "If even one may, it is too late, and a spare prompt fallback node replaces it."
     suspicions = group_suspicions(document)
     for (state, viewers), members in suspicions.items():
         verb = "considers" if len(viewers) == 1 else "consider"
@@ -309,7 +313,7 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
 
 def explain_hints(document: HintsDocument) -> Iterator[str]:
     """Explain hinted handoff and describe each pending hint queue."""
-    yield "A hint is a write that one node stores on behalf of an unreachable replica."
+    yield "A hint is a write that one node stores on behalf of an unreachable or bypassed replica."
     yield "The node that stores a hint delivers it when the replica is back, then deletes the hint."
     yield "All missed writes to a key share one hint, which delivers the key's current versions."
     for queue in document.queues:

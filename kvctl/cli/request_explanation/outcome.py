@@ -82,7 +82,7 @@ def describe_blind_spots(result: GetResult, facts: RequestFacts) -> Iterator[str
         if node not in heard or not heard[node].is_authoritative
     ]
     fallbacks = []
-    if facts.unreachable or not result.found:
+    if facts.unreachable or facts.stand_ins or not result.found:
         for node in sorted(set(facts.others) - heard.keys()):
             if node in replicas_in_move(facts) or node in facts.transitional:
                 unheard.append(node)

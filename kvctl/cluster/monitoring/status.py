@@ -27,6 +27,7 @@ from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.process_registry import ClusterRun
+from kvctl.engine.lateness import with_lateness
 from kvctl.engine.repair_progress import node_progress
 from kvctl.engine.reports import (
     DEAD,
@@ -140,7 +141,7 @@ def run_health_check(
             transport=transports.get(name, "") if snapshot else "",
         )
 
-    return ClusterStatus(
+    status = ClusterStatus(
         cluster=config.name,
         quorum=config.quorum,
         epoch=max([1, *epochs]),
@@ -149,6 +150,7 @@ def run_health_check(
         split=describe_split(views) or UNSET,
         slow_motion=any(snapshot.slow_motion for snapshot in snapshots.values()) or UNSET,
     )
+    return with_lateness(status, config.timing.replica_timeout_ms)
 
 
 def _query_nodes(

@@ -17,6 +17,7 @@ from kvctl.dashboard.widgets.glyphs import (
     ELLIPSIS,
     EMPTY,
     FULL,
+    LATE,
     NOT_COUNTED,
     OK,
     UNREACHABLE,
@@ -52,9 +53,10 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
     "overview": (
         Symbol(
             f"{COUNTED} {NOT_COUNTED} {UNREACHABLE}",
-            "counted toward the quorum; contacted only; unreachable",
+            "counted toward the quorum; contacted only; unreachable or bypassed",
         ),
         Symbol("n3 for n1", "n3 is the fallback node for n1, and stores a hint for it", WARN),
+        Symbol(f"{LATE} 1.4s", "a peer that is up but late, and its round trip", WARN),
         _ARC,
         Symbol("n4(2)", "n4 is the second of the nodes that store the located key", OK),
         _NOT_MET,

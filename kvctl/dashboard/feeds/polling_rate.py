@@ -24,7 +24,7 @@ FULL_RATE_NODES_MAX = 50
 STATE_EVENTS = frozenset(
     (
         *("node_started", "quorum_changed", "peer_reachable", "peer_unreachable"),
-        *("member_suspected", "member_down", "member_alive"),
+        *("member_suspected", "member_down", "member_alive", "peer_late", "peer_prompt"),
     )
 )
 """Events that trigger an immediate poll of the nodes involved.

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.connectivity import broken_links, reachability, serving_nodes
+from kvctl.analysis.cluster_view.connectivity import (
+    broken_links,
+    observed_lateness,
+    reachability,
+    serving_nodes,
+)
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.range_strip import RangeStrip
-from kvctl_node.ring.preference_list import Slot, assign_slots
+from kvctl_node.ring.preference_list import Slot, assign_slots, bypass_slots
 
 
 class KeyWalk(NamedTuple):
@@ -33,9 +38,15 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
     usable: frozenset[str] = max(sides, key=len, default=frozenset())
     unreachable = [name for name in ring.members if name not in usable]
     node_dcs = {name: node.declared.dc for name, node in view.nodes.items()}
-    slots = assign_slots(preference, unreachable, node_dcs)
+    lateness = observed_lateness(view)
+    too_late = lateness.too_late
+    fallbacks = tuple(sorted(preference.fallbacks, key=too_late.__contains__))
+    slots = assign_slots(preference._replace(fallbacks=fallbacks), unreachable, node_dcs)
     if view.quorum.mode == "strict" or key.startswith(view.linearizable):
         slots = [Slot(slot.primary, None if slot.hinted else slot.node) for slot in slots]
+    else:
+        prompt = (name for name in fallbacks if name in usable and name not in lateness.nodes)
+        slots = bypass_slots(slots, too_late, prompt, node_dcs)
     active_fallbacks = {slot.node for slot in slots if slot.hinted}
     return KeyWalk(
         key,

@@ -60,8 +60,11 @@ DESCRIPTION_WIDTH_MIN = 40
 
 _KINDS_BY_STYLE = {
     BAD: ("member_down", "hint_dropped", "fault_set", "copy_lost", FAILURE_KIND),
-    WARN: ("member_suspected", "peer_unreachable", "hint_stored", "sibling_created"),
-    OK: ("member_alive", "peer_reachable", "member_refuted", "hint_delivered", "fault_lifted"),
+    WARN: ("member_suspected", "peer_unreachable", "peer_late", "hint_stored", "sibling_created"),
+    OK: (
+        *("member_alive", "peer_reachable", "peer_prompt", "member_refuted"),
+        *("hint_delivered", "fault_lifted"),
+    ),
 }
 """The event kinds that get each style, most severe first."""
 

@@ -14,6 +14,7 @@ from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, UNKNOWN, Cell, 
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
+    LATE,
     LINE,
     PARTITIONED,
     SQUARE,
@@ -161,7 +162,7 @@ def state_cell(context: RenderContext, name: str) -> Cell:
 
 
 def state_text(context: RenderContext, name: str) -> Text:
-    """Return a node's condition, followed by any network faults that affect it."""
+    """Return a node's condition, followed by its lateness or else any fault that affects it."""
     return Text.assemble(*_state_spans(context, name))
 
 
@@ -172,7 +173,9 @@ def _state_spans(context: RenderContext, name: str) -> list[tuple[str, str]]:
     elif name not in context.offline:
         if side := context.side_names.get(name):
             spans.append((f" side {side}", side_color(side)))
-        if problem := context.link_problems.get(name):
+        if late := context.lateness.nodes.get(name):
+            spans.append((f" late {format_age(late.round_trip_ms)}", WARN))
+        elif problem := context.link_problems.get(name):
             spans.append((f" {problem}", WARN))
     return spans
 
@@ -279,6 +282,10 @@ def _liveness_cell(view: ClusterView, observer: str, member: str, width: int) ->
         return Cell("self" if width > 4 else "-", DIM)
     if entry is None:
         return Cell("?", DIM)
+    if entry.state == "up" and entry.pace and entry.round_trip_ms:
+        round_trip = format_age(entry.round_trip_ms)
+        choices = (f"late {round_trip}", f"{LATE} {round_trip}")
+        return Cell(next((text for text in choices if len(text) <= width), LATE), WARN)
     condition, age = liveness_condition(entry.state), _format_heartbeat_age(entry.age_ms)
     text = condition_symbol(condition)
     if width >= STATE_AND_AGE_WIDTH:

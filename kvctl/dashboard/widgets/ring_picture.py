@@ -119,7 +119,7 @@ def ring_labels(
 
 
 def _walk_marks(walk: KeyWalk) -> dict[str, Mark]:
-    """Number the nodes that would store a write, and mark the unreachable primaries."""
+    """Number the nodes that would store a write, and mark the primaries that would not."""
     marks = {}
     for number, slot in enumerate(walk.slots, 1):
         if slot.node is not None:

@@ -18,6 +18,7 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected, require_supported
 from kvctl.engine.key_copies import KeyCopies
+from kvctl.engine.lateness import with_lateness
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.engine.operator_events import OPERATOR
@@ -149,6 +150,7 @@ class LabEngine(Engine):
             nodes=nodes,
             linearizable=self.config.linearizable,
         )
+        status = with_lateness(status, self.config.timing.replica_timeout_ms)
         return status.with_details(self.faults(), ())
 
     def ring(self, *, timeout_s: float) -> Ring:

@@ -245,8 +245,9 @@ class RequestCoordinator(ABC):
             others=list(preference.fallbacks),
             planned=list(plan.by_node),
             stand_ins=dict(plan.fallbacks),
-            unreachable=sorted({*plan.unreachable, *unreachable} - {*plan.by_node}),
+            unreachable=sorted({*plan.unreachable, *unreachable} - {*plan.by_node, *plan.bypassed}),
             timed_out=self.timed_out,
+            bypassed=sorted({*plan.bypassed} - {*plan.by_node}),
             transitional=sorted(here.ring.transitional),
             old_and_new=here.ring.old_and_new(subject.partition),
         )

@@ -23,7 +23,7 @@ from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ring.partition_map import ReplicaSet
-from kvctl_node.ring.preference_list import PreferenceList, Slot, assign_slots
+from kvctl_node.ring.preference_list import assign_slots, bypass_slots
 from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 
@@ -166,7 +166,9 @@ class ReplicaPlanner:
             preference = preference._replace(fallbacks=fallbacks)
         entries = assign_slots(preference, unreachable, self._ring.dc_by_node)
         if too_late and self._liveness.prompt_peers:
-            entries = self._bypass(entries, preference.fallbacks)
+            reachable = self._liveness.filter_reachable(preference.fallbacks)
+            prompt = (node for node in reachable if node not in self._liveness.late)
+            entries = bypass_slots(entries, too_late, prompt, self._ring.dc_by_node)
         filled = {entry.node: entry.primary for entry in entries if entry.node is not None}
         missing = tuple(entry.primary for entry in entries if entry.node is None)
         fallback_map = {
@@ -178,20 +180,6 @@ class ReplicaPlanner:
         bypassed = tuple(primary for primary in fallback_map.values() if primary not in unreachable)
         degraded = bool(missing or fallback_map)
         return ReplicaPlan(filled, missing, fallback_map, others, degraded, bypassed=bypassed)
-
-    def _bypass(self, entries: list[Slot], fallbacks: tuple[str, ...]) -> list[Slot]:
-        """Give the entries of the primaries that are too late to the unused prompt fallbacks."""
-        liveness = self._liveness
-        excluded = {entry.node for entry in entries} | liveness.late
-        spare = tuple(node for node in liveness.filter_reachable(fallbacks) if node not in excluded)
-        too_late = tuple(
-            entry.primary
-            for entry in entries
-            if entry.node == entry.primary and entry.primary in liveness.too_late
-        )
-        slots = assign_slots(PreferenceList(too_late, spare), too_late, self._ring.dc_by_node)
-        replaced = {slot.primary: slot for slot in slots if slot.node is not None}
-        return [replaced.get(entry.primary, entry) for entry in entries]
 
     def _add_pending_replicas(
         self, plan: ReplicaPlan, partition: int, level: ConsistencyLevel

@@ -90,6 +90,8 @@ class RequestFacts(msgspec.Struct, kw_only=True):
     """The primaries that the coordinator left out as unreachable, and the unreachable `others`."""
     timed_out: bool
     """Whether the coordinator responded because its deadline had passed."""
+    bypassed: list[str] = []
+    """The reachable primaries that the coordinator left out because they are too late."""
     transitional: list[str] = []
     """The members that are joining or leaving."""
     old_and_new: tuple[tuple[str, ...], tuple[str, ...]] | None = None

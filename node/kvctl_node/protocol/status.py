@@ -136,6 +136,10 @@ class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """The members that also suspect this member."""
     via: str = ""
     """The third node that relayed `heartbeat`, or "" if it came from the member itself."""
+    pace: str = ""
+    """`late` or `too late` if the member is reachable but responds that slowly, or else ""."""
+    round_trip_ms: int | None = None
+    """The member's round trip, as in `PeerSnapshot`, if `pace` is set."""
 
 
 class TrafficSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):

@@ -49,7 +49,11 @@ SNAPSHOT = msgspec.convert(
             }
         },
         "storage": {"row_cache_hits": 0},
-        "peers": {"n2": {"reachable": False, "heard_ms": None}},
+        "commit_ms": 1,
+        "peers": {
+            "n2": {"reachable": False, "heard_ms": None},
+            "n3": {"reachable": True, "pace": "late", "round_trip_ms": 1400},
+        },
         "transport": {
             "peers": {"dropped": {"no_room": 2}, "malformed": {"bad_frame": 1}},
             "clients": {},
@@ -64,7 +68,11 @@ STATUS = ClusterStatus(
     epoch=1,
     nodes=tuple(
         node_status(name, state, snapshot=snapshot)
-        for name, state, snapshot in (("n1", "up", SNAPSHOT), ("n2", "dead", None))
+        for name, state, snapshot in (
+            ("n1", "up", SNAPSHOT),
+            ("n2", "dead", None),
+            ("n3", "unresponsive", None),
+        )
     ),
 )
 SUFFIXES = {COUNTER: "_total", "histogram": "_bucket"}
@@ -94,6 +102,17 @@ def test_prometheus_parsers_accept_the_output(form: TextFormat, parser_name: str
     if form is TextFormat.PROMETHEUS:
         assert set(declared.values()) <= PROMETHEUS_TYPES
         assert declared["kvctl_flushes_total"] == "counter"
+
+
+def test_unknown_pace_has_no_sample() -> None:
+    samples = re.findall(
+        r'(?m)^kvctl_(\w+_late|peer_round\w+){.*"(n\d)"} (.*)', format_metrics(STATUS)
+    )
+    assert samples == [
+        ("node_late", "n3", "0"),
+        ("peer_late", "n3", "1"),
+        ("peer_round_trip_seconds", "n3", "1.4"),
+    ]
 
 
 @pytest.mark.parametrize(

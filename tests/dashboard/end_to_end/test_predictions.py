@@ -270,6 +270,11 @@ def test_full_disks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
+def test_late_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    run_commands(monkeypatch, ["link n1>* n2>* --delay 400ms", "kill n3"])
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
     "mode",
     [

@@ -23,7 +23,7 @@ from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str, MemberBelief]:
     """Return this node's view of every member, including itself and members that have left."""
-    gossip, detector = membership.gossip, membership.detector
+    gossip, detector, liveness = membership.gossip, membership.detector, membership.liveness
     own = gossip.own
     view: dict[str, MemberBelief] = {
         own.name: MemberBelief(
@@ -36,6 +36,7 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
     for name in sorted(detector.members):
         watch = detector.members[name]
         member = gossip.members.get(member_id(name)) or Member(member_id(name))
+        is_late = name in liveness.late and name in liveness.reachable
         view[name] = MemberBelief(
             state=watch.belief.value,
             generation=member.generation,
@@ -45,6 +46,8 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
             uuid=member.storage_uuid,
             observers=tuple(detector.observers_of(name)),
             via="" if member.heard_from == name else member.heard_from,
+            pace=liveness.health[name].pace.label if is_late else "",
+            round_trip_ms=liveness.health[name].round_trip_ms if is_late else None,
         )
     for name, generation in sorted(detector.left.items()):
         view[name] = MemberBelief(state=Liveness.LEFT.value, generation=generation)

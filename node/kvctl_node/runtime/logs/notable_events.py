@@ -19,6 +19,8 @@ from kvctl_node.runtime.logs.node_log import LOGGER_NAME, REPEAT_KEY
 _LEVELS_BY_COMPONENT: Final = {
     "gossip": {
         "member_alive": INFO,
+        "peer_prompt": INFO,
+        "peer_late": WARNING,
         "peer_unreachable": WARNING,
         "member_suspected": WARNING,
         "member_down": WARNING,

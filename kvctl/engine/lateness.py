@@ -1,0 +1,145 @@
+"""Which nodes and links are late, from what the nodes have measured (`membership.pace`).
+
+A node whose own links or disk are slow finds all of its peers late, so one report proves only that
+a *link* is late. A *node* is late if it reports slow commits, or if both of these hold:
+
+* More than half of its observers find it late. They are the other responding nodes, except for
+  those with slow commits, whose measurements include their own stalls.
+* More observers find some other node prompt. In a cluster that is slow everywhere, or that has
+  only two responding nodes, no node is to blame.
+
+The node itself need not respond, since a stalled commit often makes it miss a poll. An observer
+that reports no pace, such as one of an older release, counts as neither late nor prompt.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from statistics import median_low
+from typing import NamedTuple
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from kvctl.engine.reports import ClusterStatus, NodeStatus
+from kvctl.schemas.cluster import LateLinkDocument
+from kvctl.text.durations import format_duration
+from kvctl.text.node_names import natural_order, summarize_list
+from kvctl_node.membership.pace import COMMITS_PER_WRITE, LATE_LABELS, Pace, next_pace
+from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
+
+
+class LateNode(NamedTuple):
+    """The evidence that a node is late."""
+
+    pace: Pace
+    round_trip_ms: int
+    """The median of the observers' measurements, or the duration of the node's commits."""
+    observers: tuple[str, ...]
+    """The nodes that find it late. Empty if the evidence is its own report of slow commits."""
+
+
+class Lateness(NamedTuple):
+    """The late nodes, and the late links between the other nodes."""
+
+    nodes: Mapping[str, LateNode]
+    links: Mapping[tuple[str, str], int]
+    """The longer of the two ends' round trips, in milliseconds."""
+
+    @property
+    def too_late(self) -> set[str]:
+        """The nodes that a sloppy quorum bypasses if it has a prompt fallback node to spare."""
+        return {name for name, node in self.nodes.items() if node.pace is Pace.TOO_LATE}
+
+
+def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int) -> Lateness:
+    """Combine the measurements in the snapshots of the responding nodes."""
+    nodes: dict[str, LateNode] = {}
+    reports: defaultdict[str, dict[str, PeerSnapshot]] = defaultdict(dict)
+    for observer, snapshot in snapshots.items():
+        commit_ms = snapshot.commit_ms or 0
+        if pace := next_pace(Pace.PROMPT, COMMITS_PER_WRITE * commit_ms, replica_timeout_ms):
+            nodes[observer] = LateNode(pace, commit_ms, ())
+        else:
+            for name, report in snapshot.peers.items():
+                reports[name][observer] = report
+    prompt = {name: _count(by_observer, Pace.PROMPT) for name, by_observer in reports.items()}
+    most_prompt = max(prompt.values(), default=0)
+    for name, by_observer in reports.items():
+        late = _late_round_trips_ms(by_observer)
+        if 2 * len(late) > len(by_observer) and prompt[name] < most_prompt:
+            is_too_late = 2 * _count(by_observer, Pace.TOO_LATE) > len(by_observer)
+            pace = Pace.TOO_LATE if is_too_late else Pace.LATE
+            nodes.setdefault(name, LateNode(pace, median_low(late.values()), tuple(late)))
+    in_order = {name: nodes[name] for name in sorted(nodes, key=natural_order)}
+    return Lateness(in_order, _find_late_links(reports, nodes))
+
+
+def _count(by_observer: Mapping[str, PeerSnapshot], pace: Pace) -> int:
+    label = pace.label
+    return sum(report.pace == label for report in by_observer.values())
+
+
+def _late_round_trips_ms(by_observer: Mapping[str, PeerSnapshot]) -> dict[str, int]:
+    return {
+        observer: report.round_trip_ms
+        for observer, report in by_observer.items()
+        if report.pace in LATE_LABELS and report.round_trip_ms is not None
+    }
+
+
+def _find_late_links(
+    reports: Mapping[str, Mapping[str, PeerSnapshot]], late_nodes: Collection[str]
+) -> dict[tuple[str, str], int]:
+    links: dict[tuple[str, str], int] = {}
+    for name, by_observer in reports.items():
+        for observer, round_trip_ms in _late_round_trips_ms(by_observer).items():
+            if name not in late_nodes and observer not in late_nodes:
+                first, second = sorted((name, observer), key=natural_order)
+                links[first, second] = max(round_trip_ms, links.get((first, second), 0))
+    return {
+        link: links[link] for link in sorted(links, key=lambda ends: [*map(natural_order, ends)])
+    }
+
+
+def lateness_of(status: ClusterStatus, replica_timeout_ms: int) -> Lateness:
+    """Return `find_lateness` for the nodes that responded to a health check."""
+    snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
+    return find_lateness(snapshots, replica_timeout_ms)
+
+
+def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStatus:
+    """Return a copy of `status` in which the late nodes and links are marked."""
+    lateness = lateness_of(status, replica_timeout_ms)
+
+    def marked(node: NodeStatus) -> NodeStatus:
+        if (late := lateness.nodes.get(node.id)) is None:
+            return node
+        return replace(node, pace=late.pace.label, round_trip_ms=late.round_trip_ms)
+
+    links = tuple(LateLinkDocument(*link) for link in lateness.links.items())
+    return replace(status, nodes=tuple(map(marked, status.nodes)), late_links=links or UNSET)
+
+
+def describe_lateness(lateness: Lateness) -> Iterator[str]:
+    """Yield a sentence about each late node, and one about all the late links."""
+    for name, node in lateness.nodes.items():
+        yield describe_late_node(name, node)
+    if lateness.links:
+        links = summarize_list(f"{first}<>{second}" for first, second in lateness.links)
+        longest = format_duration(max(lateness.links.values()) / 1000)
+        if len(lateness.links) == 1:
+            yield f"link {links} is late: its round trip is {longest}"
+        else:
+            yield f"links {links} are late: their round trips are up to {longest}"
+
+
+def describe_late_node(name: str, node: LateNode) -> str:
+    """Return a sentence such as `n2 is late: n1, n3 measure a round trip of 1.4s`."""
+    duration = format_duration(node.round_trip_ms / 1000)
+    evidence = f"its commits take {duration}"
+    if node.observers:
+        verb = "measures" if len(node.observers) == 1 else "measure"
+        evidence = f"{summarize_list(node.observers)} {verb} a round trip of {duration}"
+    return f"{name} is {node.pace.label}: {evidence}"

@@ -1,0 +1,155 @@
+"""What the tools say about late peers, given the snapshots of simulated nodes."""
+
+from __future__ import annotations
+
+from itertools import permutations
+
+import msgspec
+import pytest
+
+from kvctl.analysis.availability import cluster_outlook, request_model, ring_availability
+from kvctl.analysis.cluster_view.connectivity import node_conditions
+from kvctl.analysis.cluster_view.observation import NodeResponse
+from kvctl.analysis.impairments import Impairments
+from kvctl.analysis.request_model import RequestModel
+from kvctl.analysis.verdict import verdict
+from kvctl.dashboard.model.ring_walk import walk_key
+from kvctl.engine.lateness import describe_lateness, find_lateness
+from kvctl.schemas.cluster import BeliefDocument
+from kvctl.sim.network import LinkQuality
+from kvctl_node.protocol.link_fault import LinkFault
+from tests.scenarios.requests.test_late_peers import LateCluster
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    BEGAN_MS,
+    NAMES,
+    cluster_observation,
+    view_after,
+)
+
+pytestmark = pytest.mark.slow
+
+
+def snapshots_of(cluster):
+    return {name: cluster.node(name).snapshot(cluster.now) for name in cluster.running()}
+
+
+def view_of(cluster, faults=()):
+    responses = (
+        NodeResponse(BEGAN_MS + 1, name, 1.0, snapshot, faults=faults)
+        for name, snapshot in snapshots_of(cluster).items()
+    )
+    return view_after(cluster_observation(), *responses)
+
+
+def headline(view):
+    sides = {"": ring_availability(request_model(view))}
+    return verdict(view, node_conditions(view), sides).texts[0]
+
+
+def link_fault(*victims, **effect):
+    links = [link for link in permutations(NAMES, 2) if {*link} & {*victims}]
+    return msgspec.convert({"id": "f1", "kind": "link", "links": links, **effect}, LinkFault)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "dead", "kind", "victims"),
+    [
+        (3, [], "link", ["n2"]),
+        (3, [], "disk", ["n1", "n2"]),
+        (5, [], "link", ["n1", "n2"]),
+        (5, ["n5"], "link", ["n1", "n2"]),
+    ],
+)
+def test_only_the_slow_nodes_are_blamed(nodes, dead, kind, victims):
+    cluster = LateCluster(nodes)
+    for name in dead:
+        cluster.kill(name)
+    cluster.slow_down(kind, 0.7, *victims)
+    lateness = find_lateness(snapshots_of(cluster), 2000)
+    assert [*lateness.nodes] == victims and not lateness.links
+
+
+def test_node_that_misses_the_poll_is_late_by_its_peers_reports():
+    cluster = LateCluster()
+    cluster.slow_down("disk", 1.5, "n2")
+    snapshots = snapshots_of(cluster)
+    assert [*describe_lateness(find_lateness(snapshots, 2000))] == [
+        "n2 is too late: its commits take 1.5s"
+    ]
+    del snapshots["n2"]
+    assert find_lateness(snapshots, 2000).too_late == {"n2"}
+
+
+@pytest.mark.parametrize(
+    "links", [[("n1", "n2")], [("n1", "n2"), ("n1", "n3"), ("n2", "n3")]], ids=["one", "all"]
+)
+def test_links_are_blamed_if_no_node_stands_out(links):
+    cluster = LateCluster(3)
+    cluster.network.quality.update(dict.fromkeys(links, LinkQuality(delay_s=1.0)))
+    cluster.run_for(10)
+    lateness = find_lateness(snapshots_of(cluster), 2000)
+    assert not lateness.nodes and [*lateness.links] == links
+
+
+def test_observers_of_an_older_release_are_no_majority():
+    cluster = LateCluster()
+    cluster.slow_down("link", 0.7, "n2")
+    snapshots = snapshots_of(cluster)
+    for name in ("n4", "n5"):
+        peers = {peer: {"reachable": True} for peer in snapshots[name].peers}
+        snapshots[name] = msgspec.convert({"peers": peers}, type(snapshots[name]))
+    lateness = find_lateness(snapshots, 2000)
+    assert not lateness.nodes and all("n2" in link for link in lateness.links)
+
+
+def test_gossip_document_has_a_pace_only_for_a_late_peer():
+    cluster = LateCluster(3)
+    cluster.slow_down("link", 0.7, "n2")
+    members = snapshots_of(cluster)["n1"].members
+    late, prompt = (
+        msgspec.to_builtins(BeliefDocument.from_liveness(members[name])) for name in ("n2", "n3")
+    )
+    assert (late["state"], late["pace"]) == ("up", "late") and 1400 <= late["round_trip_ms"] < 1500
+    assert not prompt.keys() & {"pace", "round_trip_ms"}
+
+
+def test_dashboard_names_the_late_node_and_walks_around_it():
+    cluster = LateCluster()
+    cluster.slow_down("link", 1.5, "n2")
+    view = view_of(cluster)
+    assert headline(view).startswith("n2 is late (3")
+    key = next(key for key in "abcdefgh" if "n2" in walk_key(view, key).primaries)
+    assert [slot.primary for slot in walk_key(view, key).slots if slot.hinted] == ["n2"]
+
+
+def test_dashboard_promises_nothing_under_random_loss():
+    view = view_of(LateCluster(), faults=(link_fault("n2", loss=0.3),))
+    assert headline(view) == "1 active fault; requests can fail at random"
+
+
+def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():
+    cluster = LateCluster()
+    key = cluster.key_on("n1", "n2")
+    cluster.kill("n1")
+    cluster.slow_down("link", 1.5, "n2")
+    cluster.client.put(key, "v")
+    [fields] = [fields for _, kind, fields in cluster.events if kind == "key_written"]
+    assert (fields["away"], fields["bypassed"]) == (("n1",), ("n2",))
+
+
+@pytest.mark.parametrize("mode", ["sloppy", "strict"])
+@pytest.mark.parametrize("victims", [["n1", "n2"], ["n1", "n2", "n3"]], ids=["two", "three"])
+def test_prediction_matches_the_requests(mode, victims):
+    cluster = LateCluster(mode=mode)
+    cluster.slow_down("link", 1.5, *victims)
+    faults = [link_fault(*victims, delay_ms=1500)]
+    impairments = Impairments.from_reports(snapshots_of(cluster), faults, frozenset(), 2000)
+    outlook = cluster_outlook(RequestModel(cluster.ring, cluster.config.quorum, impairments))
+    keys = {cluster.ring.partition_of(key): key for key in (b"k%d" % n for n in range(2000))}
+    assert len(keys) == outlook.partitions
+    with cluster.client.batch() as batch:
+        gets = [batch.get(key) for key in keys.values()]
+    with cluster.client.batch() as batch:
+        puts = [batch.put(key, "v") for key in keys.values()]
+    failed = [sum(request.error is not None for request in requests) for requests in (gets, puts)]
+    assert failed == [outlook.no_read, outlook.no_write]
