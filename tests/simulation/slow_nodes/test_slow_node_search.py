@@ -78,5 +78,6 @@ def test_seed_that_once_failed(seed, situation):
 )
 def test_search_catches_a_mutant(monkeypatch, owner, name, replacement, violated):
     monkeypatch.setattr(owner, name, replacement)
-    scenario = Scenario(gap_s=1.0, episodes=((0.5, 14.0),))
+    # With a longer delay, the node would redirect the client, which would hide the mutant.
+    scenario = Scenario(gap_s=1.0, delay_s=0.3, episodes=((0.5, 14.0),))
     assert any(violation.startswith(violated) for violation in find_violations(scenario))
