@@ -92,7 +92,7 @@ def topology_response_proves_health(patch: pytest.MonkeyPatch) -> None:
         request = ClientDescribe(self._loop.next_id())
         self._loop.submit(Pending(self._loop, request, b"", now, now + 1, now + 1, via=node))
 
-    patch.setattr(replies, "_proves_responsive", lambda connection, pending: True)
+    patch.setattr(replies, "_proves_responsive", lambda *_: True)
     patch.setattr(TopologyRefresher, "_probe", probe)
 
 
