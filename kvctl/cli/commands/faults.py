@@ -131,7 +131,9 @@ def isolate(
 
 def _note_detection_delay(run: Invocation) -> None:
     if not run.out.is_json:
-        run.out.note("hint: run `kvctl wait noticed` first, or a write may time out (exit code 4)")
+        run.out.note(
+            "hint: run `kvctl wait noticed` before writing, to avoid a timeout (exit code 4)"
+        )
 
 
 def isolation_selector(nodes: Names, *, inward: bool, outward: bool) -> LinkSelector:
