@@ -118,7 +118,7 @@ class KvctlApp(TerminalApp):
         recorder: FeedRecorder | None = None,
         ascii: bool = False,
         paints_per_s: int = PAINTS_PER_S,
-        cluster_option: str | None = "",
+        cluster_option: str | None = None,
         narration: Narration | None = None,
     ) -> None:
         """Create the application.

@@ -6,6 +6,9 @@ selects the right cluster or does not run.
 
 No `-c` can select a simulated, recorded or temporary cluster. A command for one of these would
 reach the user's own cluster, so none is displayed.
+
+Every `kvctl` command in backticks counts as advice, whatever words surround it. A message that only
+mentions a command writes it without the word `kvctl`, as in "paused by `hints hold`".
 """
 
 from __future__ import annotations
@@ -20,15 +23,14 @@ from kvctl.text.wrap import wrap_command
 
 CODE_SPAN = rf"`(?:{QUOTED}|[^`])*+`"
 """Pattern for text in backticks. A quoted key in it may contain more backticks."""
-_STANDALONE_COMMANDS = (CLUSTERLESS_COMMANDS | {"lab"}) - {"doctor"}
+_STANDALONE_COMMANDS = (CLUSTERLESS_COMMANDS | {"lab", "--help", "--version"}) - {"doctor"}
 """The commands that touch no existing cluster. `doctor` examines all of them."""
 
 # Each pattern also matches quoted strings, in order to skip a key that looks like a command.
 _SPAN = re.compile(rf"{QUOTED}|(?P<code>{CODE_SPAN})")
 _INVOCATION = re.compile(
-    rf"{QUOTED}|(?:(?<=`)|(?<=[&|] ))kvctl (?=(?P<name>-c|[a-z]+)\b(?! --target ))"
+    rf"{QUOTED}|(?:(?<=[`(])|(?<=[&|;] ))kvctl (?=(?P<name>[\w-]++)(?! --target ))"
 )
-_MENTION = re.compile(rf"{QUOTED}|(?P<lead>\b(?<!killed )(?:by|because|cannot use) `)kvctl ")
 _CLAUSE = re.compile(rf" \(see {CODE_SPAN}\)|(?:; )?(?:{QUOTED}|{CODE_SPAN}|(?!; | \(see `).)+|.")
 _CAUSE_OF_DEATH = "`kvctl kill`"
 """How `kvctl status` explains a dead node. Without a node's name, this command does not run."""
@@ -37,7 +39,7 @@ _CAUSE_OF_DEATH = "`kvctl kill`"
 class ShellCommands(NamedTuple):
     """Writes commands so that they act on the cluster on display, or not at all."""
 
-    cluster: str | None = ""
+    cluster: str | None = None
     """The value of `-c`, "" to omit that option, or None if no shell can reach the cluster."""
 
     @property
@@ -57,12 +59,10 @@ class ShellCommands(NamedTuple):
     def advice(self, text: str) -> str:
         """Add `-c` to each command in backticks, or else drop the clause that recommends it.
 
-        A command that is only mentioned, as in "paused by", loses the word `kvctl` instead. Any
-        stored data in `text` must be quoted.
+        Any stored data in `text` must be quoted.
         """
         if "kvctl " not in text or self.cluster == "":
             return text
-        text = _MENTION.sub(lambda match: match["lead"] or match[0], text)
         if self.cluster is None:
             clauses = (clause for clause in _CLAUSE.findall(text) if not _needs_cluster(clause))
             return "".join(clauses).removeprefix("; ")
@@ -79,13 +79,16 @@ class ShellCommands(NamedTuple):
 
     def prose(self, text: str) -> str:
         """Like `advice`, but drop only the word `kvctl`, because every clause has information."""
-        if self.cluster is not None:
-            return self.advice(text)
+        return as_mentions(text) if self.cluster is None else self.advice(text)
 
-        def shorten(span: re.Match[str]) -> str:
-            return span[0].replace("kvctl ", "") if _needs_cluster(span[0]) else span[0]
 
-        return _SPAN.sub(shorten, text)
+def as_mentions(text: str) -> str:
+    """Remove the word `kvctl` from each command that needs a cluster, so that it cannot be run."""
+
+    def shorten(span: re.Match[str]) -> str:
+        return span[0].replace("kvctl ", "") if _needs_cluster(span[0]) else span[0]
+
+    return _SPAN.sub(shorten, text)
 
 
 def _is_runnable(span: re.Match[str]) -> bool:

@@ -6,9 +6,10 @@ from collections.abc import Sequence
 
 from textual.app import App
 
-from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.shell_commands import ShellCommands, as_mentions
 from kvctl.dashboard.widgets.glyphs import BAD
 from kvctl.dashboard.widgets.status_bar import StatusBar
+from kvctl.engine.capabilities import UnsupportedError
 from kvctl_node.errors import StoreError
 
 RUN_IN_SHELL = "run this command in a shell"
@@ -56,6 +57,9 @@ class StatusReporter:
 
     def show_error(self, error: StoreError) -> None:
         """Show an error with its hint."""
-        # Unlike advice, an error that is entirely about a command cannot be dropped.
-        message = self.shell.advice(error.message) or self.shell.prose(error.message)
+        if isinstance(error, UnsupportedError):  # Its message names the command that failed.
+            message = as_mentions(error.message)
+        else:
+            # Unlike advice, an error that is entirely about a command cannot be dropped.
+            message = self.shell.advice(error.message) or as_mentions(error.message)
         self.show(message, BAD, error.hint)

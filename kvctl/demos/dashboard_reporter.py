@@ -45,7 +45,7 @@ class DashboardReporter(ScenarioReporter):
         self._narration = narration
         self._scenario = scenario
         self._switches_pages = switches_pages
-        self._shell = ShellCommands()
+        self._shell = ShellCommands("")
         """Adds `-c` to the transcript's commands if they run on one of the user's clusters."""
         self._is_view_named = False
         """Whether the narrated step has named its view, which then applies to all its commands."""

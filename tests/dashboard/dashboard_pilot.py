@@ -149,6 +149,7 @@ class FakeCluster:
         return SimpleNamespace(
             failover_dc=None,
             found=True,
+            possibly_stale=False,
             siblings=versions,
             context="seen",
             type="value",
@@ -412,6 +413,7 @@ def run_dashboard(
     app = KvctlApp(
         source,
         clock=clock,
+        cluster_option="",
         open_engine=lambda: cluster,
         open_lookups=None if reader is None else lambda: reader,
         recorder=recorder,

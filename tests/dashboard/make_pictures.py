@@ -154,6 +154,7 @@ def open_dashboard(cluster: kvctl.Cluster) -> KvctlApp:
     return KvctlApp(
         feed,
         clock=wall_clock_ms,
+        cluster_option="",
         open_engine=new_engine,
         open_lookups=lambda: Lookups(new_engine()),
     )

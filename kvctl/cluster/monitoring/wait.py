@@ -47,7 +47,7 @@ from kvctl_node.protocol.status import MemberBelief
 
 _LEFT = "left the cluster without being stopped"
 _CHANGING, _REBUILDING = "a membership change is in progress", "is rebuilding"
-_HELD = "hint delivery is paused by `kvctl hints hold`"
+_HELD = "hint delivery is paused by `hints hold`"
 _REQUEST_TIMEOUT_S = 0.5
 _POLL_INTERVAL_S = 0.05
 

@@ -114,6 +114,7 @@ def run(
         ScriptedFeed(),
         usage_marker=usage_marker,
         clock=lambda: NOW_MS,
+        cluster_option="",
         open_engine=lambda: FakeEngine(cluster, is_local=is_local),
         read_only=read_only,
         paints_per_s=0,

@@ -69,7 +69,7 @@ def test_help_starts_with_the_current_page_and_its_symbols() -> None:
 
 
 def test_help_and_wide_footer_list_every_key_and_symbol() -> None:
-    legend = help_text(OverviewPage(), shell=ShellCommands(), is_replay=True).plain.partition(
+    legend = help_text(OverviewPage(), shell=ShellCommands(""), is_replay=True).plain.partition(
         "replay bar"
     )[2]
     assert all(f" {symbol} " in legend for symbol, _ in MARKS.values())
@@ -189,7 +189,7 @@ def test_session_can_be_recorded_and_replayed(tmp_path: Path) -> None:
 @pytest.mark.parametrize("is_replay", [False, True])
 def test_help_lists_each_key_once(is_replay: bool) -> None:
     for name in (*PAGES.values(), *UNNUMBERED_PAGES):
-        text = help_text(page_class(name)(), shell=ShellCommands(), is_replay=is_replay)
+        text = help_text(page_class(name)(), shell=ShellCommands(""), is_replay=is_replay)
         styles = (span.style for span in text.spans if isinstance(span.style, Style))
         keys = [style.meta["@click"] for style in styles if style.bold and style.meta]
         assert len(keys) == len(set(keys)) > 30, name

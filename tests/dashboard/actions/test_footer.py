@@ -79,7 +79,7 @@ def test_a_read_only_footer_omits_keys_that_change_the_cluster() -> None:
 def test_help_explains_every_key_in_a_sentence() -> None:
     for name in PAGES.values():
         page = page_class(name)()
-        text = help_text(page, shell=ShellCommands()).plain
+        text = help_text(page, shell=ShellCommands("")).plain
         for key in {key.name: key for key in (*GLOBAL_KEYS, *page.KEYS)}.values():
             assert key.about.endswith(".") and f"{key.name:<10} {key.about}" in text, key
             assert key.label, key

@@ -47,6 +47,7 @@ def run_on(
     app = KvctlApp(
         ScriptedFeed(*busy_cluster()),
         clock=wall_clock_ms,
+        cluster_option="",
         open_engine=partial(open_engine, EngineOptions(cluster.name)),
         paints_per_s=0,
         **options,

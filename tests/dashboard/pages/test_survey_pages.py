@@ -89,7 +89,13 @@ def run(scenario: Callable[[Dashboard], Awaitable[None]], *, is_local: bool) -> 
     cluster = FakeCluster()
     engine = LocalCassandraEngine(EngineOptions("shop")) if is_local else CassandraEngine(BY_URL)
     engine.kill = cluster.kill
-    app = KvctlApp(ScriptedFeed(), clock=lambda: NOW_MS, open_engine=lambda: engine, paints_per_s=0)
+    app = KvctlApp(
+        ScriptedFeed(),
+        clock=lambda: NOW_MS,
+        cluster_option="",
+        open_engine=lambda: engine,
+        paints_per_s=0,
+    )
     app.monitor.replace(view_of(survey(0, 10), survey(2, 110)))
     run_app(scenario, app, (80, 24), cluster)
 

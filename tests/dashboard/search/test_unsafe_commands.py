@@ -15,7 +15,7 @@ from tests.dashboard.search.unsafe_commands import unsafe_commands
     [
         ("killed n1  [kvctl -c stage kill n1]", "stage", True),
         ("kvctl did not start this cluster", None, True),
-        ("12:00:34  kvctl start~", None, True),
+        ("run `kvctl reset~", None, False),
         ("create a second cluster with `kvctl -c NAME up`", "stage", True),
         ("run `kvctl -c NAME down --purge`", "stage", False),
         ("run `kvctl reset --purge` in a shell", "stage", False),

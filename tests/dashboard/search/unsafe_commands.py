@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from kvctl.cli.registry import COMMANDS
 
-_COMMAND = re.compile(r"(?<![\w/-])kvctl (?:-c \S+ )?(?P<name>[a-z]+)\b(?![~…])(?: [^\s`\]│]+)*")
+_COMMAND = re.compile(r"(?<![\w/-])kvctl (?:-c \S+ )?(?P<name>[a-z]+)\b(?: [^\s`\]│]+)*")
 _NEED_NO_CLUSTER = frozenset(("lab", "help", "demo", "run", "ls", "version"))
 
 

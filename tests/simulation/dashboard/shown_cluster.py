@@ -151,6 +151,7 @@ def run_on_cluster(scenario: Callable[[Dashboard], Awaitable[None]], cluster: Sh
     app = KvctlApp(
         feed,
         clock=lambda: cluster.wall_ms,
+        cluster_option="",
         open_engine=lambda: engine,
         open_lookups=lambda: _SimulatedLookups(cluster),
         paints_per_s=0,

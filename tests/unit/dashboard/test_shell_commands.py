@@ -26,7 +26,10 @@ _FRAGMENTS = ("kvctl", "kvctl down", "`", "'", '"', " ", "; ", "| ", "by `", "\\
         ("run `mv a b && kvctl recover`", "run `mv a b && kvctl -c stage recover`", ""),
         ("run `kvctl -c stage up`", "run `kvctl -c stage up`", ""),
         ("run `kvctl doctor --fix`", "run `kvctl doctor --fix`", ""),
-        ("cannot use `kvctl reset`", "cannot use `reset`", "cannot use `reset`"),
+        ("erase it by `kvctl reset`", "erase it by `kvctl -c stage reset`", ""),
+        ("run `kvctl -q reset`", "run `kvctl -c stage -q reset`", ""),
+        ("run `sleep 1; kvctl reset`", "run `sleep 1; kvctl -c stage reset`", ""),
+        ("run `id=$(kvctl isolate n1)`", "run `id=$(kvctl -c stage isolate n1)`", ""),
     ],
 )
 def test_advice_names_the_cluster_or_is_dropped(text: str, named: str, dropped: str) -> None:
@@ -40,11 +43,18 @@ def test_advice_names_the_cluster_or_is_dropped(text: str, named: str, dropped: 
         "saved; run `kvctl lab run.lab` to reopen it",
         "run `kvctl dump --target redis://localhost`",
         "killed by `kvctl kill`",
+        "paused by `hints hold`",
+        "see `kvctl --help`",
         "kvctl did not start this cluster",
     ],
 )
 def test_data_and_commands_without_a_cluster_are_unchanged(text: str) -> None:
     assert STAGE.advice(text) == UNREACHABLE.advice(text) == text
+
+
+def test_no_command_is_shown_unless_a_cluster_is_given() -> None:
+    shell = ShellCommands()
+    assert shell.command(["reset"]) == shell.advice("run `kvctl reset`") == ""
 
 
 @given(st.lists(st.lists(st.sampled_from(_FRAGMENTS), max_size=5).map("".join), max_size=3))
