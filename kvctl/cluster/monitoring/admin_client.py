@@ -139,4 +139,6 @@ def admin_request(command: AdminCommand[Arguments, Response], arguments: Argumen
 def rejection_error(node: str, failed: Failed) -> Exception:
     """Return the error for a command that a node has rejected."""
     kind = ERROR_BY_FAILURE.get(failed.kind, InvalidRequestError)
-    return kind(f"{node} rejected the request: {failed.message}", hint=failed.hint)
+    error = kind(f"{node} rejected the request: {failed.message}", hint=failed.hint)
+    error._cause = failed.cause
+    return error

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from kvctl.cli.context import WAIT_TIMEOUT_S
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
+from kvctl.client.outcome import has_cause
 from kvctl.dashboard.actions.action import (
     Action,
     ActionResult,
@@ -28,6 +29,7 @@ from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import PlanAnswer
+from kvctl_node.protocol.client_messages import FailureCause
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
@@ -83,7 +85,8 @@ def decommission(node: str) -> Action:
         try:
             return plan.perform(engine)
         except UnavailableError as error:
-            if "use --lost" in error.hint:  # The prompt does not accept that option.
+            if has_cause(error, FailureCause.LEAVING_NODE_STOPPED):
+                # The node's hint suggests --lost, which the prompt does not accept.
                 error.hint = (
                     f"type `:start {node}` so that it can hand off its data; "
                     f"to force-remove it, run `kvctl node rm {node} --lost` in a shell"

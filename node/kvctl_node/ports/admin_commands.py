@@ -65,7 +65,7 @@ class AdminCommands:
         except StoreError as error:
             is_transient = isinstance(error, UnavailableError)
             kind = FailureKind.UNAVAILABLE if is_transient else FailureKind.INVALID
-            return Failed(request.id, kind, error.message, error.hint)
+            return Failed(request.id, kind, error.message, error.hint, cause=error._cause)
 
 
 def _parse_arguments(command: AdminCommand[Arguments, Any], arguments: dict[str, Any]) -> Arguments:

@@ -435,6 +435,8 @@ class FailureCause(IntEnum):
     """The clock of the client or the node disagrees with the cluster's."""
     NOT_SERVING = 10
     """The node is not a member, is blocked by a force-removal, or must first catch up."""
+    LEAVING_NODE_STOPPED = 11
+    """A decommission needs a node that is not running. A force-removal does not."""
 
 
 _OLD_CAUSES = {

@@ -35,6 +35,7 @@ def test_reset_and_the_advice_for_dead_nodes_end_an_outage() -> None:
 
         cluster.kill("n4")
         await dashboard.play((":node rm n4", None, "--lost"))
+        assert "type `:start n4` so that" in dashboard.text
         (command,) = re.findall(r"`(kvctl [^`\n]*--lost)`", dashboard.text)
         await asyncio.to_thread(
             subprocess.run,

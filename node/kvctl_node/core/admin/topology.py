@@ -33,6 +33,7 @@ from kvctl_node.protocol.admin_messages import (
     PlanAnswer,
     ShareChange,
 )
+from kvctl_node.protocol.client_messages import FailureCause
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
 from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.replica.local_replica import Replica
@@ -231,8 +232,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         lost = {*current.lost, *force_removed}
         blocking = sorted(name for name in unreachable - lost if members[name].dc in affected_dcs)
         if blocking:
-            hint = self._unreachable_hint(blocking, leaving)
-            raise UnavailableError(f"cannot reach {', '.join(blocking)}", hint)
+            raise self._unreachable_error(blocking, leaving)
         self._require_no_other_lost(current.lost.difference(leaving), force_removed, now)
         if self.replica.authority.rebuilding and not lost:
             raise UnavailableError(
@@ -269,14 +269,18 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             f"the cluster has nodes that are marked as lost: {', '.join(sorted(others))}", hint
         )
 
-    def _unreachable_hint(self, names: Sequence[str], leaving: Collection[str]) -> str:
-        stopped = [name for name in names if name not in self.liveness.connected]
-        if not stopped:
-            return SILENT_PEER_HINT
-        hint = f"run `kvctl start {' '.join(stopped)}` to start the stopped nodes"
-        if set(stopped) <= set(leaving):
-            hint += " so that they can hand off their data, or use --lost to force-remove them"
-        return hint
+    def _unreachable_error(
+        self, names: Sequence[str], leaving: Collection[str]
+    ) -> UnavailableError:
+        error = UnavailableError(f"cannot reach {', '.join(names)}", SILENT_PEER_HINT)
+        if stopped := [name for name in names if name not in self.liveness.connected]:
+            error.hint = f"run `kvctl start {' '.join(stopped)}` to start the stopped nodes"
+            if set(stopped) <= set(leaving):
+                error.hint += (
+                    " so that they can hand off their data, or use --lost to force-remove them"
+                )
+                error._cause = FailureCause.LEAVING_NODE_STOPPED
+        return error
 
     def _require_majority(self, voters: Sequence[str], reachable: Collection[str]) -> None:
         """Raise `UnavailableError` if the reachable voters cannot reach consensus."""
