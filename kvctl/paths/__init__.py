@@ -5,6 +5,7 @@
 * `format_marker`: the file that locks out earlier releases and identifies a copied directory.
 * `lock`: lets only one command at a time modify a cluster.
 * `descriptors`: checks whether a process has a file open. It loads psutil, so import it on demand.
+* `process_info`: reads a process's command line and environment. It also loads psutil.
 
 Every client command uses this package to find its cluster, so it must import quickly. It depends on
 the standard library, the configuration and the errors, but not on process, registry or socket code.

@@ -192,6 +192,7 @@ def _find_suspended_holder(path: Path, recorded: LockHolder | None) -> LockHolde
     import psutil  # noqa: PLC0415 - only after a timeout
 
     from kvctl.paths.descriptors import open_descriptors  # noqa: PLC0415 - it loads psutil
+    from kvctl.paths.process_info import process_arguments  # noqa: PLC0415 - it loads psutil
 
     candidates = [recorded.pid] if recorded else psutil.pids()
     for pid in candidates:
@@ -202,7 +203,7 @@ def _find_suspended_holder(path: Path, recorded: LockHolder | None) -> LockHolde
             if recorded:
                 return recorded
             if open_descriptors(pid, path):
-                command = quoted_command(*process.cmdline())[:_COMMAND_CHARS_MAX]
+                command = quoted_command(*process_arguments(process))[:_COMMAND_CHARS_MAX]
                 return LockHolder(pid, command, 0)
     return None
 

@@ -10,7 +10,8 @@ from typing import IO
 
 import psutil
 
-from kvctl.processes.discovery import process_arguments, track_child
+from kvctl.paths.process_info import process_arguments
+from kvctl.processes.discovery import track_child
 from kvctl.processes.polling import poll
 from kvctl.processes.presence import share_lock
 

@@ -20,6 +20,7 @@ from typing import NamedTuple
 import psutil
 
 from kvctl.errors import KvctlError
+from kvctl.paths.process_info import process_arguments
 from kvctl.processes.polling import poll
 
 NODE_MODULE = "kvctl_node"
@@ -97,18 +98,6 @@ def start_time_s(pid: int) -> float:
         return float(psutil.Process(pid).create_time())
     except psutil.Error:
         return 0.0
-
-
-def process_arguments(process: psutil.Process) -> list[str]:
-    """Return a process's command line, or [] if it is unavailable. Raises `psutil.NoSuchProcess`.
-
-    macOS occasionally denies access, even to the user's own processes. Depending on its version,
-    psutil reports that as `AccessDenied`, `OSError` or `SystemError`.
-    """
-    try:
-        return process.cmdline()
-    except (psutil.AccessDenied, OSError, SystemError):
-        return []
 
 
 def process_state(identity: ProcessIdentity | None) -> ProcessState:

@@ -123,10 +123,12 @@ class _FilterJob(Job):
         return self._members
 
     def _is_member(self, process: psutil.Process) -> bool:
+        from kvctl.paths.process_info import process_environment  # noqa: PLC0415 - not in a browser
+
         return (
             process in self._members
             or any(ancestor.pid == self._process.pid for ancestor in (process, *process.parents()))
-            or process.environ().get(_JOB_VARIABLE) == self._id
+            or (process_environment(process) or {}).get(_JOB_VARIABLE) == self._id
         )
 
     def _send_input(self) -> None:

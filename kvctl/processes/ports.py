@@ -22,7 +22,8 @@ from kvctl.engine.up_config import PORTS_PER_NODE, number_ports
 from kvctl.errors import PortTakenError
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory, cluster_directories
-from kvctl.processes.discovery import describe_process, process_arguments
+from kvctl.paths.process_info import process_arguments
+from kvctl.processes.discovery import describe_process
 from kvctl.processes.polling import poll
 from kvctl_node.config import NodeSpec
 from kvctl_node.config.loader import load_config

@@ -16,10 +16,10 @@ from pathlib import Path
 import psutil
 
 from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.paths.process_info import process_arguments, process_environment
 from kvctl.processes.discovery import (
     ProcessIdentity,
     kill_processes,
-    process_arguments,
     start_time_s,
     terminate_processes,
 )
@@ -113,7 +113,7 @@ class ExternalTarget(Target):
     def _make_restarter(self, node: str, process: psutil.Process) -> Callable[[], object]:
         """Return a function that restarts `process`.
 
-        Raise `StoreError` if its original command line or working directory cannot be recovered.
+        Raise `StoreError` if its command line, environment or directory cannot be recovered.
         """
         argv = process_arguments(process)
         first, others = argv[0] if argv else "", argv[1:]
@@ -123,12 +123,19 @@ class ExternalTarget(Target):
                 "kvctl could not restart it after a fault",
                 hint="start Redis with `set-proc-title no`, or use --faults none",
             )
+        environment = process_environment(process)
+        if environment is None:
+            raise InvalidRequestError(
+                f"cannot read the environment of {first}, so kvctl could not restart it after a "
+                "fault",
+                hint="try again, or use --faults none",
+            )
         return partial(
             subprocess.Popen,
             argv,
             executable=process.exe(),  # Programs may behave differently depending on argv[0].
             cwd=self.start_directory(node, process),
-            env=process.environ(),
+            env=environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,

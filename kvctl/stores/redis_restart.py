@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psutil
 
-from kvctl.processes.discovery import process_arguments
+from kvctl.paths.process_info import process_arguments, process_environment
 from kvctl_node.errors import InvalidRequestError
 
 _SERVER_PROGRAMS = ("redis", "valkey", "keydb")
@@ -40,7 +40,8 @@ def find_start_directory(process: psutil.Process, query_config_file: Callable[[]
     arguments = process_arguments(process)[1:]
     if arguments and _STDIN in (arguments[0], arguments[-1]):
         raise _cannot_restart("Redis read its configuration from standard input")
-    candidates = [data_directory, Path(process.environ().get("PWD", "/")), *data_directory.parents]
+    environment = process_environment(process) or {}
+    candidates = [data_directory, Path(environment.get("PWD", "/")), *data_directory.parents]
     settings = [
         (option.removeprefix("--"), value)
         for option, value in pairwise(arguments)

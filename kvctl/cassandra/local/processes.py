@@ -19,13 +19,13 @@ import psutil
 
 from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory
+from kvctl.paths.process_info import process_arguments
 from kvctl.processes.detach import start_session
 from kvctl.processes.discovery import (
     DIRECTORY_TAG,
     ProcessIdentity,
     command_lines,
     kill_processes,
-    process_arguments,
     running_nodes,
     start_time_s,
 )

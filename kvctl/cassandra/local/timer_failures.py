@@ -14,7 +14,8 @@ import psutil
 from kvctl.cassandra.local.cluster_directory import LocalCluster
 from kvctl.cassandra.local.node_log import current_run
 from kvctl.cassandra.local.processes import TIMER, node_processes, with_role
-from kvctl.processes.discovery import ProcessState, process_arguments, process_state
+from kvctl.paths.process_info import process_arguments
+from kvctl.processes.discovery import ProcessState, process_state
 from kvctl.processes.supervisor import RESUME, START
 from kvctl.text.escaping import escape_unprintable
 

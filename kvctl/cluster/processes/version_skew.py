@@ -14,12 +14,8 @@ from typing import NamedTuple
 import psutil
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl.processes.discovery import (
-    NODE_MODULE,
-    ProcessIdentity,
-    module_options,
-    process_arguments,
-)
+from kvctl.paths.process_info import process_arguments
+from kvctl.processes.discovery import NODE_MODULE, ProcessIdentity, module_options
 from kvctl.text import node_names
 from kvctl_node import VERSION
 from kvctl_node.protocol.codec import PROTOCOL_VERSION

@@ -30,7 +30,8 @@ from shlex import quote
 
 import psutil
 
-from kvctl.processes.discovery import DIRECTORY_TAG, process_arguments
+from kvctl.paths.process_info import process_arguments
+from kvctl.processes.discovery import DIRECTORY_TAG
 from kvctl.processes.ports import process_listening_at
 from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import InvalidRequestError
