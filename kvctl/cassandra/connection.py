@@ -105,7 +105,9 @@ class Connection:
         hosts = self.hosts()
         if name not in hosts:
             raise InvalidRequestError(
-                f"unknown node {name!r}", hint=f"use one of these nodes: {', '.join(hosts)}"
+                f"unknown node {name!r}",
+                hint=f"use one of these nodes: {', '.join(hosts)}",
+                rejected=name,
             )
         return hosts[name]
 

@@ -15,14 +15,13 @@ from kvctl.cli.execution import run_command
 from kvctl.cli.forgotten_target import suggesting_target
 from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parameters import RawValues
-from kvctl.cli.parsing import Command, extract_options, group_parameters
+from kvctl.cli.parsing import Command, extract_options, group_parameters, wants_json
 from kvctl.cli.registration import load_commands
 from kvctl.cli.registry import ALIASES, COMMANDS, IMPLIED_SUBCOMMANDS
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import ReaderGoneError, print_error_lines
-from kvctl.text.command_hints import wants_json
 from kvctl.text.dashes import find_substituted_dash
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
@@ -113,9 +112,9 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
     try:
         rest = extract_options(name, rest, options, given, interspersed=False)
     except InvalidRequestError as error:
-        if not commands.keys() & rest:
-            flag = error.message.removeprefix("unknown option ")
-            error.hint = _hint_for_missing_subcommand(commands.values(), flag) or error.hint
+        if error.rejected and not commands.keys() & rest:
+            hint = _hint_for_missing_subcommand(commands.values(), error.rejected)
+            error.hint = hint or error.hint
         raise
     if not rest:
         return name, []

@@ -31,15 +31,15 @@ def run_command(
     try:
         return _run(command, words, given, engine, context)
     except (InvalidRequestError, ConfigError) as error:
-        if rejected := [word for word in words if repr(word) in error.message]:
+        if error.rejected is not None and error.rejected in words:
             from kvctl.cli.guesses import arguments  # noqa: PLC0415 - only after a usage error
 
             better = arguments.hint_for_wrong_argument(
-                command.path, command.parameters, given, rejected[0]
+                command.path, command.parameters, given, error.rejected
             )
             error.hint = better or error.hint
         cluster = given.get("cluster", [""])[-1]
-        is_rejected_file = cluster.endswith((".toml", ".json")) and repr(cluster) in error.message
+        is_rejected_file = cluster.endswith((".toml", ".json")) and error.rejected == cluster
         if is_rejected_file and any("--config" in param.flags for param in command.parameters):
             corrected = shell_join("--config", cluster)
             error.hint = f"-c selects a cluster; use `{corrected}` to read a configuration file"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Container, Iterable, Sequence
 from functools import cache, cached_property
+from itertools import takewhile
 from typing import Any, get_type_hints
 
 from msgspec import Struct
@@ -17,9 +18,11 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import OutputFormat
-from kvctl.text.command_hints import AMBIGUOUS_JSON_COMMAND
 from kvctl.text.dashes import SubstitutedDash, find_substituted_dash
 from kvctl_node.errors import InvalidRequestError
+
+_AMBIGUOUS_JSON_COMMAND = "load"
+"""The command that rejects `--json`, which could also name the format of its input."""
 
 
 @cache
@@ -37,11 +40,13 @@ def extract_options(
     given: RawValues,
     *,
     interspersed: bool = True,
+    lenient: bool = False,
 ) -> list[str]:
     """Add each option's raw values to `given`, and return the positional arguments.
 
     If `interspersed` is false, parsing stops at the first positional argument. Raises
-    `InvalidRequestError` if an option is unknown or lacks a value.
+    `InvalidRequestError` if an option is unknown or lacks a value. If `lenient` is true, an unknown
+    option is returned as an argument instead, and any other error only ends the parsing.
     """
     for index, word in enumerate(words if interspersed else words[:1]):
         if word == "--":
@@ -52,7 +57,32 @@ def extract_options(
         return words
     from kvctl.cli.typer_adapter import read_options  # noqa: PLC0415 - Typer is a third of a `get`'s run time
 
-    return read_options(command, list(words), list(options), given, interspersed=interspersed)
+    return read_options(
+        command, list(words), list(options), given, interspersed=interspersed, lenient=lenient
+    )
+
+
+def selected_clusters(words: Sequence[str]) -> list[str]:
+    """Return the value of each `-c` in the arguments, which need not be a valid command line."""
+    given: RawValues = {}
+    options = [option for option in group_parameters(GlobalOptions) if option.name == "cluster"]
+    extract_options("", list(words), options, given, lenient=True)
+    return given.get("cluster", [])
+
+
+def wants_json(words: Sequence[str]) -> bool:
+    """Return True if the arguments request JSON output. They need not be a valid command line."""
+    given: RawValues = {}
+    options = group_parameters(GlobalOptions)
+    rest = list(takewhile(lambda word: word != "--", words))
+    rest = extract_options("", rest, options, given, interspersed=False, lenient=True)
+    if rest[:1] == ["exec"]:  # A `--json` after the program's name belongs to the program.
+        rest = extract_options("", rest[1:], options, given, interspersed=False, lenient=True)
+        rest = [word for word in rest if word != "--json"]
+    elif rest[:1] == [_AMBIGUOUS_JSON_COMMAND]:
+        rest = [word for word in rest if word != "--json"]
+    extract_options("", rest, options, given, lenient=True)
+    return given.get("output", [])[-1:] in (["json"], ["jsonl"])
 
 
 OptionParser = Callable[[str, list[str], Iterable[Parameter], RawValues], list[str]]
@@ -105,7 +135,7 @@ class Command:
                     Parameter(name, hints[name], parameter.default, is_argument=is_argument)
                 )
         for option in group_parameters(GlobalOptions):
-            if option.name == "json" and self.path == AMBIGUOUS_JSON_COMMAND:
+            if option.name == "json" and self.path == _AMBIGUOUS_JSON_COMMAND:
                 continue
             lists_diagrams = option.name == "output" and self.diagrams
             parameters.append(output_option(self.diagrams) if lists_diagrams else option)

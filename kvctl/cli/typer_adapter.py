@@ -140,6 +140,7 @@ def read_options(
     given: RawValues,
     *,
     interspersed: bool,
+    lenient: bool = False,
 ) -> list[str]:
     """Parse options with Typer. This is the slow path of `parsing.extract_options`."""
     # Typer is slow to set up each option, so declare only those that might be on the line.
@@ -147,7 +148,7 @@ def read_options(
     candidates = {
         option: None for option in options for flag in option.flags if flag.lstrip("-") in line
     }
-    parser = _option_parser(tuple(candidates), interspersed=interspersed)
+    parser = _option_parser(tuple(candidates), interspersed=interspersed, lenient=lenient)
     try:
         found, positional, order = parser.parse_args(list(words))
     except typer.TyperException as error:
@@ -163,10 +164,16 @@ def read_options(
 
 
 @lru_cache
-def _option_parser(options: tuple[Parameter, ...], *, interspersed: bool) -> Any:
+def _option_parser(options: tuple[Parameter, ...], *, interspersed: bool, lenient: bool) -> Any:
     """Return Typer's parser for these options. The lines of a batch reuse it."""
     command = typer_command(options)
-    return command.make_parser(typer.Context(command, allow_interspersed_args=interspersed))
+    context = typer.Context(
+        command,
+        allow_interspersed_args=interspersed,
+        ignore_unknown_options=lenient,
+        resilient_parsing=lenient,
+    )
+    return command.make_parser(context)
 
 
 def _usage_error(
@@ -182,7 +189,7 @@ def _usage_error(
         from kvctl.cli.guesses.options import hint_for_option  # noqa: PLC0415 - only after a usage error
 
         hint = hint_for_option(command, name, options, words)
-        return InvalidRequestError(f"unknown option {name}", hint=hint)
+        return InvalidRequestError(f"unknown option {name}", hint=hint, rejected=name)
     if by_flag[name].kind is bool:
         return InvalidRequestError(
             f"{name} does not take a value", hint=equivalent_hint(command, f"{name}=")

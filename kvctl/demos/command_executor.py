@@ -23,12 +23,13 @@ import msgspec
 import psutil
 
 from kvctl.cli.app import main
+from kvctl.cli.parsing import wants_json
 from kvctl.demos.child_process import SIGNAL_EXIT_BASE, ChildResult, Limits, run_child
 from kvctl.demos.step_commands import runs_program
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
+from kvctl.paths.process_info import process_arguments
 from kvctl.terminal.output import active_recording
-from kvctl.text.command_hints import wants_json
 
 PROGRAM_OUTPUT_BYTES_MAX = 16 * 1024 * 1024
 COMMAND_GRACE_S = 30.0
@@ -177,12 +178,15 @@ class RecordedCommand:
     def is_replaced(self, pid: int) -> bool:
         """Return True if the subprocess is now running another program instead of kvctl."""
         try:
-            argv = psutil.Process(pid).cmdline()
+            process = psutil.Process(pid)
+            if argv := process_arguments(process):
+                return str(self._results) not in argv
+            # A setuid program may hide its arguments. Otherwise, they are only briefly unavailable.
+            return process.uids().effective != os.geteuid()
         except psutil.AccessDenied:  # The program is setuid.
             return True
         except psutil.NoSuchProcess:
             return False
-        return bool(argv) and str(self._results) not in argv
 
     def recorded(self) -> list[bytes]:
         """Return the result documents of the subprocess, which must have exited."""

@@ -7,6 +7,7 @@ from itertools import chain, takewhile
 import msgspec
 
 from kvctl.cli.guesses.commands import hint_for_command
+from kvctl.cli.parsing import wants_json
 from kvctl.cli.registry import COMMANDS
 from kvctl.demos.assertions import Check
 from kvctl.demos.dashboard_views import parse_view
@@ -14,7 +15,6 @@ from kvctl.demos.output_selectors import validate_pattern, validate_selector
 from kvctl.demos.shell_syntax import find_shell_operator
 from kvctl.demos.step_commands import runs_program
 from kvctl.demos.variables import Variables, check_name, check_variables_defined
-from kvctl.text.command_hints import wants_json
 from kvctl.text.durations import parse_duration
 from kvctl.text.shell_split import split_posix
 from kvctl_node.errors import ConfigError

@@ -11,10 +11,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from kvctl.cli.parsing import wants_json
 from kvctl.demos.bench_checks import data_warnings
 from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.output_selectors import ValueNotFoundError, select
-from kvctl.text.command_hints import wants_json
 
 VALUE_SHOWN_MAX = 110
 TEXT_SHOWN_MAX = 48

@@ -59,7 +59,9 @@ def check_names(names: Sequence[str], given: Iterable[str]) -> None:
     for name in given:
         if name not in names:
             raise InvalidRequestError(
-                f"unknown node {name!r}", hint=f"valid nodes: {summarize_list(names)}"
+                f"unknown node {name!r}",
+                hint=f"valid nodes: {summarize_list(names)}",
+                rejected=name,
             )
 
 

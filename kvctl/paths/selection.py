@@ -70,6 +70,7 @@ def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
         raise ConfigError(
             f"invalid cluster name {name!r}",
             hint="use up to 32 lowercase letters, digits or dashes, starting with a letter",
+            rejected=name,
         )
     return ClusterDirectory((home or home_directory()) / "clusters" / name)
 

@@ -8,8 +8,7 @@ too, since it would otherwise target a different cluster. A command is never tru
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Iterable, Sequence
 
 from kvctl.text.escaping import shell_join
 
@@ -18,25 +17,17 @@ CLUSTERLESS_COMMANDS = frozenset(
 )
 """Commands that do not target a single cluster, or that create their own."""
 
-AMBIGUOUS_JSON_COMMAND = "load"
-"""The command that rejects `--json`, which could also name the format of its input."""
-
 NO_WILDCARDS = "wildcards are not supported: `*` in a prefix matches only itself"
 """The warning in front of a suggestion to list keys by a literal prefix."""
 
 QUOTED = r"""(?<!\w)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*")"""
 """Pattern for a shell-quoted string. An apostrophe after a letter (node's) does not start one."""
 
-# These patterns are compiled on first use, because every command imports this module.
+# This pattern is compiled on first use, because every command imports this module.
 _QUOTED_OR_COMMAND = rf"""(?x)
         {QUOTED}  # may hold a key that looks like a command
         | (?<![\w/.=-])kvctl\ (?=(?P<name>[a-z]+)\b(?!\ --target\ ))
     """
-
-
-_OUTPUT_OPTION = r"(?:\A|\0)(?:-[fq]*o|--output)[\0=]?([a-z]+)(?=\0|\Z)"
-"""Matches `-o FORMAT` in NUL-separated arguments, including combined flags such as `-qo json`."""
-_GLOBAL_OPTION_WITH_VALUE = r"-q?[co]|--cluster|--output|--timeout"
 
 
 def command_arguments(
@@ -89,21 +80,3 @@ def add_cluster_option(text: str, cluster: str | None, command_names: Sequence[s
         return shell_join("kvctl", "-c", cluster) + " "
 
     return re.sub(_QUOTED_OR_COMMAND, add_option, text)
-
-
-def wants_json(words: Sequence[str]) -> bool:
-    """Return True if the arguments request JSON output. They need not be a valid command line."""
-    options = list(words)[: words.index("--") if "--" in words else None]
-    line = "\0".join(_expand_json_flag(options))
-    return re.findall(_OUTPUT_OPTION, line)[-1:] in (["json"], ["jsonl"])
-
-
-def _expand_json_flag(words: Sequence[str]) -> Iterator[str]:
-    """Yield the words, with `--output=json` in place of each `--json` that kvctl accepts."""
-    operands: list[str] = []
-    for previous, word in pairwise(("", *words)):
-        if not word.startswith("-") and not re.fullmatch(_GLOBAL_OPTION_WITH_VALUE, previous):
-            operands.append(word)
-        follows_program = operands[:1] == ["exec"] and len(operands) > 1
-        is_accepted = not follows_program and operands[:1] != [AMBIGUOUS_JSON_COMMAND]
-        yield "--output=json" if word == "--json" and is_accepted else word

@@ -58,7 +58,7 @@ class StoreError(Exception):
 
     `message` describes the problem in one line, and `hint` suggests what to do next (it may be
     empty). `kind` is a machine-readable identifier, derived from the class name unless the class
-    overrides it.
+    overrides it. If a name or a choice was not recognized, `rejected` may hold it.
     """
 
     kind = "error"
@@ -69,10 +69,11 @@ class StoreError(Exception):
         if "kind" not in vars(cls):
             cls.kind = re.sub("(?<!^)([A-Z])", r"_\1", cls.__name__.removesuffix("Error")).lower()
 
-    def __init__(self, message: str, hint: str = "") -> None:
+    def __init__(self, message: str, hint: str = "", *, rejected: str | None = None) -> None:
         super().__init__(message)
         self.message = message
         self.hint = hint
+        self.rejected = rejected
 
 
 class UnavailableError(StoreError):

@@ -20,10 +20,9 @@ from kvctl.cli.execution import run_command
 from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.options import DEFAULT_DC_OPTIONS, DcOptions
 from kvctl.cli.parameters import AFTER_OPTIONS, RawValues
-from kvctl.cli.parsing import Command
+from kvctl.cli.parsing import Command, wants_json
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.text.command_hints import wants_json
 from kvctl.text.shell_script import ScriptCommand
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError

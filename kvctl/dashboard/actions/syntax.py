@@ -8,21 +8,17 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Sequence
 from inspect import Signature
-from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.cli.app import find_command
 from kvctl.cli.parameters import Parameter, RawValues
-from kvctl.cli.parsing import Command
+from kvctl.cli.parsing import Command, selected_clusters
 from kvctl.engine.capabilities import Capability
 from kvctl.text.command_hints import command_arguments, command_line
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
-
-_CLUSTER_OPTION = re.compile(r"\0(?:-[qy]*c|--cluster)[\0=]?([^\0]*)")
-"""Matches each spelling of `-c NAME` in NUL-separated arguments."""
 
 
 class CommandLine(NamedTuple):
@@ -147,8 +143,7 @@ def shell_only_error(what: str, words: Sequence[str], cluster: str) -> InvalidRe
 
     The hint repeats the command, unless that selects a cluster other than `cluster`.
     """
-    options = "\0".join(takewhile(lambda word: word != "--", words))
-    if any(name != cluster for name in _CLUSTER_OPTION.findall(options)):
+    if any(name != cluster for name in selected_clusters(words)):
         return other_cluster_error(cluster)
     return InvalidRequestError(
         f"`{what}` is not available in the dashboard",

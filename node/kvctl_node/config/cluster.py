@@ -220,7 +220,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             if spec.name == name:
                 return spec
         known = ", ".join(self.names)
-        raise ConfigError(f"unknown node {name!r}", hint=f"use one of: {known}")
+        raise ConfigError(f"unknown node {name!r}", hint=f"use one of: {known}", rejected=name)
 
 
 def _is_ipv4(text: str) -> bool:

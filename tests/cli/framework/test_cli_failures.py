@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.cli.parsing import wants_json
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import IndeterminateError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
@@ -136,6 +136,7 @@ def test_unexpected_error_shows_a_traceback_only_with_debug(
         ("get -qo json", True),
         ("-o json get -o table", False),
         ("get -o", False),
+        ("--frob frob --json --timeout", True),
         ("put k -- -o json", False),
     ],
 )

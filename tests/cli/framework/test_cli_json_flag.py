@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.text.command_hints import wants_json
+from kvctl.cli.parsing import wants_json
 from tests.cli.cli_run import Command
 
 
@@ -28,7 +28,9 @@ def test_results_and_errors_are_those_of_the_long_form(kvctl: Command, line: str
     assert kvctl(*line.split()) == kvctl(*line.replace("--json", "-o json").split())
 
 
-@pytest.mark.parametrize("line", ["-c shop load --json", "exec gh --json", "put k -- --json"])
+@pytest.mark.parametrize(
+    "line", ["-c shop load --json", "exec gh --json", "exec -- gh -o json", "put k -- --json"]
+)
 def test_a_flag_that_kvctl_does_not_accept_selects_no_format(line: str) -> None:
     assert not wants_json(line.split())
 

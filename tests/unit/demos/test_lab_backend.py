@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from kvctl.cli.parsing import wants_json
 from kvctl.demos.command_executor import recorded_document, run_in_process, run_on_engine
 from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
 from kvctl.demos.library import load_bundled_scenario, scenario_names
@@ -16,7 +17,6 @@ from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import parse_settings
 from kvctl.schemas.demos import Verdict
 from kvctl.terminal.output import recording
-from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from tests.support.demos import LAB_DEMOS, NOT_IN_THE_LAB
 
