@@ -142,7 +142,7 @@ def test_keys_can_be_written_read_and_deleted(cluster: FakeCassandra, is_local: 
         await dashboard.play(
             (":put a 1", ("put", "a", b"1"), "put a: acknowledged through coordinator n2"),
             (":get a", None, "a: hello"),
-            (":put a 1 --blind", None, "cannot use `kvctl put --blind`"),
+            (":put a 1 --blind", None, "cannot use `put --blind`"),
             (":del a", None, ""),
             ("n", None, "canceled"),
             (":del a", None, ""),
