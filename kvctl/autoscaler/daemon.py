@@ -196,5 +196,6 @@ class Worker:
             why=decision.why,
             blocked=decision.blocked,
             next_step=decision.next_step,
+            is_held_by_cpu=decision.is_held_by_cpu,
         )
         write_state(self._directory, self._state)

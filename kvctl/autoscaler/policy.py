@@ -72,6 +72,8 @@ class Sample(NamedTuple):
     """Whether membership is changing, or nodes still hold records for ranges they do not own."""
     obstacles: tuple[str, ...] = ()
     """Human-readable reasons that the cluster must not be scaled at the moment."""
+    is_host_busy: bool = False
+    """Whether the host's CPU usage is one of the obstacles."""
 
 
 class Decision(NamedTuple):
@@ -86,6 +88,8 @@ class Decision(NamedTuple):
     """The reasons that a change is not made although the load calls for it."""
     next_step: str = ""
     """What the policy does now, or will do if the load stays where it is."""
+    is_held_by_cpu: bool = False
+    """Whether the host's CPU usage prevents a change that the load calls for."""
 
 
 def cluster_load(config: AutoscaleConfig, nodes: tuple[NodeLoad, ...]) -> float:
@@ -139,7 +143,7 @@ class AutoscalePolicy:
         self._smooth(sample)
         action, why = self._desired_action()
         if action == STAY:
-            return Decision(STAY, self._load, why, next_step=self._forecast(sample))
+            return self._stay(sample, why)
         blocked = (
             *self._size_blockers(action, sample),
             *self._cooldown_blockers(sample),
@@ -147,11 +151,20 @@ class AutoscalePolicy:
             *sample.obstacles,
         )
         if blocked:
-            return Decision(STAY, self._load, why, blocked, self._forecast(sample))
+            return self._stay(sample, why, blocked)
         self._reset_smoothing()
         self._last_change_s = sample.at_s
         self._update_backoff(action, sample.at_s)
         return Decision(action, self._load, why, next_step=f"{_describe(action, sample)} now")
+
+    def _stay(self, sample: Sample, why: str, blocked: tuple[str, ...] = ()) -> Decision:
+        """Return the decision to keep the current nodes for now."""
+        is_high, is_low = self._load > self._config.high / 100, self._load < self._config.low / 100
+        would_change = (is_high or is_low) and not self._size_blockers(
+            OUT if is_high else IN, sample
+        )
+        is_held_by_cpu = would_change and sample.is_host_busy
+        return Decision(STAY, self._load, why, blocked, self._forecast(sample), is_held_by_cpu)
 
     def _forecast(self, sample: Sample) -> str:
         """Describe the next change and its time, assuming that the load stays where it is."""

@@ -9,7 +9,6 @@ import psutil
 
 from kvctl.autoscaler.policy import NodeLoad, Sample
 from kvctl.cluster.membership.progress import newest_response
-from kvctl.cluster.state.autoscale import HOST_BUSY
 from kvctl.engine.reports import UP, ClusterStatus
 from kvctl_node.config import AutoscaleConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
@@ -52,6 +51,7 @@ class Sampler:
         members = [node for node in status.nodes if node.id in known]
         is_first = not self._previous
         loads = [self._load(node.id, node.capacity, node.snapshot, now_s) for node in members]
+        cpu_obstacles = _cpu_obstacles(self._host_cpu_max)
         return Sample(
             at_s=now_s,
             nodes=() if is_first else tuple(loads),
@@ -59,7 +59,8 @@ class Sampler:
             rebalancing=any(
                 response.pending or not response.clean for response in changes.values()
             ),
-            obstacles=tuple(_obstacles(status, changes, self._host_cpu_max)),
+            obstacles=(*_obstacles(status, changes), *cpu_obstacles),
+            is_host_busy=bool(cpu_obstacles),
         )
 
     def _load(
@@ -87,9 +88,7 @@ class Sampler:
         )
 
 
-def _obstacles(
-    status: ClusterStatus, changes: Mapping[str, ChangesAnswer], host_cpu_max: int
-) -> Iterator[str]:
+def _obstacles(status: ClusterStatus, changes: Mapping[str, ChangesAnswer]) -> Iterator[str]:
     for node in status.nodes:
         if node.state != UP:
             yield f"{node.id} is {node.state}"
@@ -99,10 +98,14 @@ def _obstacles(
             yield f"{node.id} has pending hints"
     if 2 * len(changes) <= len(status.nodes):
         yield "at least half of the nodes are not responding"
+
+
+def _cpu_obstacles(host_cpu_max: int) -> tuple[str, ...]:
     busy = _busy_percent()
     has_limit = host_cpu_max > 0
     if has_limit and busy >= host_cpu_max:  # A new node would only compete for the same CPUs.
-        yield f"{HOST_BUSY} ({busy:.0f}%, autoscale.host_cpu_max={host_cpu_max})"
+        return (f"host CPU usage is too high ({busy:.0f}%, autoscale.host_cpu_max={host_cpu_max})",)
+    return ()
 
 
 def _busy_percent() -> float:

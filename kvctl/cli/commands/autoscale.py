@@ -11,7 +11,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
 from kvctl.cluster.lifecycle.sidecars import autoscale_document
-from kvctl.cluster.state.autoscale import HOST_BUSY, AutoscaleDocument
+from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
@@ -78,7 +78,8 @@ def status(run: Invocation) -> None:
     Examples:
       kvctl autoscale status
     """
-    document = autoscale_document(*run.builtin().open())
+    directory, config = run.builtin().open()
+    document = autoscale_document(directory, config)
     if run.out.format is OutputFormat.TABLE:
         for sentence in _status_lines(document):
             run.out.wrapped_line(run.with_cluster_option(sentence))
@@ -86,8 +87,9 @@ def status(run: Invocation) -> None:
         fields = msgspec.structs.asdict(document)
         rows = [(name, _format_field(value)) for name, value in fields.items()]
         run.out.result(document, Table(("AUTOSCALING", ""), rows))
-    is_host_busy = any(HOST_BUSY in text for text in (*document.blocked, document.next_step))
-    if document.enabled and is_host_busy and not run.out.is_json:
+    # The latest sample may predate the removal of the limit.
+    is_held = document.host_cpu_max > 0 and read_state(directory).is_held_by_cpu
+    if document.enabled and is_held and not run.out.is_json:
         run.out.note("hint: run `kvctl config set autoscale.host_cpu_max=0` to lift the CPU limit")
 
 

@@ -77,6 +77,7 @@ def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> Au
     """Return the autoscaler's settings and its latest decision."""
     latest = asdict(read_state(directory))
     at_ms = latest.pop("at_ms")
+    del latest["is_held_by_cpu"]
     return AutoscaleDocument(
         **asdict(config.autoscale),
         **latest,

@@ -12,9 +12,6 @@ from kvctl_node.config.parsing import DECODE_ERRORS
 
 STATE_FILE: Final = "autoscale.json"
 
-HOST_BUSY = "host CPU usage is too high"
-"""How `blocked` and `next_step` report that `autoscale.host_cpu_max` has been reached."""
-
 
 class AutoscaleState(msgspec.Struct, frozen=True, kw_only=True):
     """The content of `autoscale.json` in the cluster's directory."""
@@ -27,6 +24,8 @@ class AutoscaleState(msgspec.Struct, frozen=True, kw_only=True):
     why: str = ""
     blocked: tuple[str, ...] = ()
     next_step: str = ""
+    is_held_by_cpu: bool = False
+    """Whether `autoscale.host_cpu_max` prevents a change that the load calls for."""
 
 
 class AutoscaleDocument(AutoscaleConfig, frozen=True, kw_only=True):

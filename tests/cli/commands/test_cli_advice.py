@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.cluster.state.autoscale import HOST_BUSY, AutoscaleState, write_state
+from kvctl.cluster.state.autoscale import AutoscaleState, write_state
 from tests.cli.shown_lines import command_words
 
 STALE_READS = "reads can be stale"
@@ -51,7 +51,7 @@ def test_config_explain_refers_other_settings_to_commands_that_work(kvctl, shop,
 def test_autoscale_status_says_how_to_lift_the_cpu_limit(kvctl, shop):
     assert kvctl("autoscale", "on").code == 0
     assert kvctl("autoscale", "status").stderr == ""
-    write_state(shop, AutoscaleState(at_ms=1, blocked=(f"{HOST_BUSY} (97%)",)))
+    write_state(shop, AutoscaleState(at_ms=1, is_held_by_cpu=True))
     [words] = command_words(kvctl("autoscale", "status").stderr)
     assert kvctl(*words).code == 0
     assert shop.load().autoscale.host_cpu_max == 0

@@ -284,3 +284,15 @@ def test_new_settings_are_saved_only_if_used_so_that_earlier_releases_can_read_t
 
     assert not saved(CONFIG).keys() & {"speedup", "host_cpu_max"}
     assert saved(AutoscaleConfig(speedup=20, host_cpu_max=0)).keys() > {"speedup", "host_cpu_max"}
+
+
+@pytest.mark.parametrize(
+    ("load", "is_host_busy", "is_held"),
+    [(3.6, True, True), (3.6, False, False), (1.5, True, False), (0.0, True, False)],
+)
+def test_a_busy_host_is_reported_only_if_it_holds_up_a_change(
+    load: float, is_host_busy: bool, is_held: bool
+) -> None:
+    simulation = Simulation(lambda _: load, noise=0)
+    sample = simulation.sample("an obstacle")._replace(is_host_busy=is_host_busy)
+    assert simulation.policy.decide(sample).is_held_by_cpu == is_held

@@ -74,6 +74,7 @@ def test_busy_host_and_unresponsive_nodes_are_obstacles(processors: dict[str, fl
         "at least half of the nodes are not responding",
         "host CPU usage is too high (97%, autoscale.host_cpu_max=90)",
     )
+    assert sample.is_host_busy
 
 
 @pytest.mark.parametrize(("limit", "is_blocked"), [(0, False), (100, True)])
@@ -82,7 +83,7 @@ def test_the_limit_on_host_cpu_usage_can_be_disabled(
 ) -> None:
     processors["idle"] = 0.0
     sample = Sampler(AutoscaleConfig(host_cpu_max=limit)).take(status(0, 0.0), QUIET, (), 1.0)
-    assert bool(sample.obstacles) == is_blocked
+    assert bool(sample.obstacles) == sample.is_host_busy == is_blocked
 
 
 def test_low_priority_cpu_usage_is_not_an_obstacle(processors: dict[str, float]) -> None:
