@@ -619,7 +619,7 @@ def _add_expiry(pending: PendingPut, expiry: Expiry, started_ms: int) -> None:
         pending.ttl_ms, expires_ms = expiry.ms, started_ms + expiry.ms
     *leading, may_redirect = msgspec.structs.astuple(pending.request)
     fields: tuple[Any, ...] = (*leading, expires_ms)
-    pending.request = ClientExpiringPut(*fields, may_redirect=may_redirect)  # type: ignore[misc]
+    pending.request = ClientExpiringPut(*fields, may_redirect=may_redirect)
 
 
 def _add_condition(pending: PendingPut, condition: _Condition) -> None:
