@@ -17,7 +17,7 @@ from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command, extract_options, group_parameters, wants_json
 from kvctl.cli.registration import load_commands
-from kvctl.cli.registry import ALIASES, COMMANDS, IMPLIED_SUBCOMMANDS
+from kvctl.cli.registry import ALIASES, COMMANDS, IMPLIED_SUBCOMMANDS, SUBCOMMAND_ALIASES
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
 from kvctl.terminal.output import Output
@@ -120,9 +120,10 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
         return name, []
     if implied := IMPLIED_SUBCOMMANDS.get((name, rest[0])):
         return commands[implied], rest
-    if rest[0] not in commands:
+    subcommand = SUBCOMMAND_ALIASES.get((name, rest[0]), rest[0])
+    if subcommand not in commands:
         raise _unknown_command(name, rest[0], rest[1:])
-    return commands[rest[0]], rest[1:]
+    return commands[subcommand], rest[1:]
 
 
 def _hint_for_missing_subcommand(commands: Iterable[Command], flag: str) -> str:

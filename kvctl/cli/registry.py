@@ -407,5 +407,7 @@ ALIASES: dict[str, tuple[str, ...]] = {
     "rm": ("del",),
 }
 """Command names from other tools, mapped to the equivalent kvctl arguments."""
+SUBCOMMAND_ALIASES = {("node", "remove"): "rm"}
+"""Other names for the commands of a group."""
 IMPLIED_SUBCOMMANDS = {("completion", shell): "show" for shell in ("bash", "zsh", "fish")}
 """The subcommand that is meant when an argument directly follows the name of its group."""

@@ -23,7 +23,7 @@ from kvctl.cli.commands.schema import SCHEMAS, build_schema
 from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parsing import group_parameters
 from kvctl.cli.registration import all_commands
-from kvctl.cli.registry import ALIASES
+from kvctl.cli.registry import ALIASES, SUBCOMMAND_ALIASES
 from kvctl.demos.library import scenario_names
 from kvctl.demos.scenario import Scenario
 from kvctl.engine.operator_events import OPERATOR_KINDS
@@ -66,6 +66,8 @@ def _commands() -> Iterator[str]:
         own = [option for option in command.parameters if option.name not in global_names]
         yield from _parameters(command.path, own)
     yield from (f"command {alias} -> {' '.join(words)}" for alias, words in ALIASES.items())
+    for (group, alias), name in SUBCOMMAND_ALIASES.items():
+        yield f"command {group} {alias} -> {group} {name}"
 
 
 def _parameters(command: str, parameters) -> Iterator[str]:

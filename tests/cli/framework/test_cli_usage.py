@@ -340,6 +340,11 @@ def test_aliases_from_other_tools_work(kvctl: Command, store: FakeClient) -> Non
     assert not ALIASES.keys() & COMMANDS.keys()
 
 
+def test_node_remove_is_node_rm(kvctl: Command) -> None:
+    alias = kvctl("node", "remove", "--help")
+    assert (alias.code, alias.text) == (0, kvctl("node", "rm", "--help").text)
+
+
 def test_global_options_work_in_any_position_and_the_last_wins(
     kvctl: Command, store: FakeClient
 ) -> None:
