@@ -58,7 +58,7 @@ class StoreError(Exception):
 
     `message` describes the problem in one line, and `hint` suggests what to do next (it may be
     empty). `kind` is a machine-readable identifier, derived from the class name unless the class
-    overrides it. If a name or a choice was not recognized, `rejected` may hold it.
+    overrides it.
     """
 
     kind = "error"
@@ -73,7 +73,7 @@ class StoreError(Exception):
         super().__init__(message)
         self.message = message
         self.hint = hint
-        self.rejected = rejected
+        self.rejected = rejected  # an unrecognized name or choice, for the CLI's hints
 
 
 class UnavailableError(StoreError):
