@@ -220,7 +220,9 @@ def _engine_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: b
     """Validate the node selection and return the engine."""
     check_selection(nodes, select_all)
     if nodes == ("all",) and "all" not in run.engine.config.names:
-        raise InvalidRequestError("unknown node 'all'", hint="use --all to select all nodes")
+        raise InvalidRequestError(
+            "unknown node 'all'", hint="use --all to select all nodes", rejected="all"
+        )
     return run.engine
 
 
