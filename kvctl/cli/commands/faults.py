@@ -314,10 +314,10 @@ def heal(
 ) -> None:
     """Remove one or all injected faults.
 
-    Returns once the running nodes use the healed links again, or with a warning after 5 seconds (20
-    on Cassandra). Run `kvctl wait converged` to wait for the replicas to catch up. A killed,
-    stopped or paused node stays that way until you run `kvctl start NODE`, `kvctl resume NODE` or
-    `kvctl reset`.
+    Returns once the running nodes use the healed links again and no longer find them late, or with
+    a warning after 5 seconds (20 on Cassandra). Run `kvctl wait converged` to wait for the replicas
+    to catch up. A killed, stopped or paused node stays that way until you run `kvctl start NODE`,
+    `kvctl resume NODE` or `kvctl reset`.
 
     Requests and other messages that are already delayed still arrive when their delay ends, so a
     write can take effect after this command returns.
