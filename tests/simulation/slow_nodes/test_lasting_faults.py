@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl_node.coordinator import replica_plan
 from kvctl_node.coordinator.redirects import Redirector
-from kvctl_node.coordinator.replica_plan import ReplicaPlanner
 from kvctl_node.membership.service import MembershipService
 from tests.simulation.slow_nodes.lasting_faults import (
     LastingFault,
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 SLOW_PROPOSER = LastingFault(3, ("n2",), "link", 0.7)
 TWO_SLOW_LINKS = LastingFault(5, ("n1", "n2"), "link", 1.5)
-ONE_SLOW_DISK = LastingFault(5, ("n2",), "disk", 3.0)
+TWO_SLOW_DISKS = LastingFault(5, ("n1", "n2"), "disk", 3.0)
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ ONE_SLOW_DISK = LastingFault(5, ("n2",), "disk", 3.0)
     [
         pytest.param(SLOW_PROPOSER, id="slow proposer"),
         pytest.param(TWO_SLOW_LINKS, marks=pytest.mark.ci, id="two slow links"),
-        pytest.param(ONE_SLOW_DISK, marks=pytest.mark.ci, id="one slow disk"),
+        pytest.param(TWO_SLOW_DISKS, marks=pytest.mark.ci, id="two slow disks"),
         *(
             pytest.param(draw_fault(seed), marks=pytest.mark.long, id=f"seed {seed}")
             for seed in range(12)
@@ -41,8 +41,8 @@ def test_slow_node_costs_no_more_than_a_dead_one(fault):
     ("owner", "name", "replacement", "fault"),
     [
         (Redirector, "_should_redirect", lambda *_: False, SLOW_PROPOSER),
-        (ReplicaPlanner, "_bypass", lambda _, entries, __: entries, TWO_SLOW_LINKS),
-        (MembershipService, "commit_ms", 0, ONE_SLOW_DISK),
+        (replica_plan, "bypass_slots", lambda entries, *_: entries, TWO_SLOW_LINKS),
+        (MembershipService, "commit_ms", 0, TWO_SLOW_DISKS),
     ],
     ids=["no redirects", "no bypass", "no report of commits"],
 )
