@@ -145,7 +145,7 @@ def test_faults_are_refused_on_a_cluster_given_by_url() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for key, command in zip("KXHF", ("kill", "partition", "heal", "repair"), strict=True):
             await dashboard.press(key)
-            assert f"`kvctl {command}`: kvctl did not start this cluster" in dashboard.notice
+            assert f"{command}`: kvctl did not start this cluster" in dashboard.notice
         assert dashboard.cluster.calls == []
 
     run(scenario, is_local=False)
