@@ -104,6 +104,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.schemas.cluster import DownDocument as DownDocument
     from kvctl.schemas.cluster import GatewayDocument as GatewayDocument
     from kvctl.schemas.cluster import GatewayState as GatewayState
+    from kvctl.schemas.cluster import LateLinkDocument as LateLinkDocument
     from kvctl.schemas.cluster import MovingDocument as MovingDocument
     from kvctl.schemas.cluster import NodeDocument as NodeDocument
     from kvctl.schemas.cluster import PlaceDocument as PlaceDocument
@@ -243,6 +244,7 @@ _EXPORTS = {
         "DownDocument",
         "GatewayDocument",
         "GatewayState",
+        "LateLinkDocument",
         "MovingDocument",
         "NodeDocument",
         "PlaceDocument",
