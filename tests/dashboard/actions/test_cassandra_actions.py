@@ -158,12 +158,12 @@ def test_a_cluster_given_by_url_refuses_node_control(cluster: FakeCassandra) -> 
         assert "K kill" not in dashboard.text
         assert "READ-ONLY" not in dashboard.header
         for keys, usage in (
-            ("A", "`kvctl node add`"),
-            ("D", "`kvctl node rm`"),
-            ("W", "`kvctl wipe`"),
+            ("A", "`node add`"),
+            ("D", "`node rm`"),
+            ("W", "`wipe`"),
             ("T", "background traffic"),
-            (":reset", "`kvctl reset`"),
-            (":merkle n1 n2", "`kvctl merkle`"),
+            (":reset", "`reset`"),
+            (":merkle n1 n2", "`merkle`"),
         ):
             await dashboard.play((keys, None, f"{usage}: kvctl did not start this cluster"))
 
