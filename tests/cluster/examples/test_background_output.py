@@ -86,8 +86,11 @@ def test_a_pipeline_that_cannot_be_inspected_proves_no_absence(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pipelines, "_PROC", Path("absent"))
-    write_app("print('up', flush=True)", "atexit.register(time.sleep, 0.3)", "print('ERROR')")
-    assert stop(three_nodes, f"{APP} | cat")["verdict"] == "undecided"
+    # The program prints no error, because whether one passes through `cat` depends on timing.
+    write_app("print('up', flush=True)")
+    result = stop(three_nodes, f"{APP} | cat")
+    assert result["verdict"] == "undecided"
+    assert "may have ended a pipeline" in result["reason"]
 
 
 @pytest.mark.ci
