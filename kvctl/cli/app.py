@@ -30,6 +30,16 @@ COMPLETION_VARIABLE = "_KVCTL_COMPLETE"
 """The environment variable that a shell sets when it requests completions."""
 
 
+class UnknownCommandError(InvalidRequestError):
+    """A command line names no command of kvctl."""
+
+    kind = InvalidRequestError.kind
+
+    def __init__(self, path: str, hint: str) -> None:
+        super().__init__(f"unknown command {path!r}", hint)
+        self.path = path
+
+
 def main(arguments: Sequence[str] | None = None, *, engine: Engine | None = None) -> int:
     """Run a command line (by default `sys.argv`) and return its exit code.
 
@@ -94,7 +104,7 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
 
     If `words` names only a command group, return the group's name instead of a command. The
     top-level group is named "". Global options found along the way are added to `given`. Raises
-    `InvalidRequestError` for an unknown command.
+    `UnknownCommandError`, or `InvalidRequestError` for an invalid option.
     """
     options = group_parameters(GlobalOptions)
     rest = extract_options("", list(words), options, given, interspersed=False)
@@ -145,9 +155,8 @@ def _unknown_command(group: str, word: str, following: Sequence[str]) -> Invalid
         return InvalidRequestError(dash.message, hint=dash.hint)
     if group:
         hint = commands.hint_for_subcommand(group, word, *following)
-        return InvalidRequestError(f"unknown command {f'{group} {word}'!r}", hint=hint)
-    hint = commands.hint_for_command(word, *following)
-    return InvalidRequestError(f"unknown command {word!r}", hint=hint)
+        return UnknownCommandError(f"{group} {word}", hint)
+    return UnknownCommandError(word, commands.hint_for_command(word, *following))
 
 
 def check_options(words: Sequence[str]) -> None:

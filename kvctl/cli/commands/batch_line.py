@@ -6,14 +6,13 @@ differs, which borrows the batch's engine and client.
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kvctl.cli.app import find_command
+from kvctl.cli.app import UnknownCommandError, find_command
 from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import report_exception
 from kvctl.cli.execution import run_command
@@ -25,6 +24,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.text.shell_script import ScriptCommand
 from kvctl_node.config.data_centers import Quorum
+from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -32,6 +32,11 @@ if TYPE_CHECKING:
 
 ALLOWED_COMMANDS = ("put", "get", "del", "incr", "set add", "set rm")
 """The commands that a line may run. None of them can start a program."""
+FOREIGN_COMMANDS = (
+    *("set", "setex", "setnx", "cas", "mget", "exists", "ttl", "expire"),
+    *("incrby", "decr", "decrby", "sadd", "srem", "smembers"),
+)
+"""The commands of other tools whose equivalents in kvctl a line may run."""
 CLIENTS_MAX = 4
 """The number of clients that stay open, if lines differ in `--timeout`, `--dc` or `--level`."""
 _SERVER_CLOCK_TICK_S = 0.001
@@ -139,12 +144,14 @@ def _find_line_command(words: Sequence[str], given: RawValues) -> tuple[Command 
     """Like `find_command`, but never suggest a command that a batch cannot run."""
     try:
         return find_command(words, given)
-    except InvalidRequestError as error:
-        suggested = re.findall(r"`(?:kvctl )?([a-z][^`]*)`", error.hint)
-        if words[0].lower() in ("quit", "exit"):
+    except UnknownCommandError as error:
+        path = error.path.lower()
+        if path in ("quit", "exit"):
             error.hint = "a batch ends with its input; on a terminal, press Ctrl-D"
-        elif not all(command.startswith(ALLOWED_COMMANDS) for command in suggested):
-            error.hint = _COMMANDS_HINT
+        elif path.partition(" ")[0] not in FOREIGN_COMMANDS:
+            # A typo seldom changes the first letter, and Redis's `hdel` must not suggest `del`.
+            similar = [command for command in ALLOWED_COMMANDS if command[0] == path[:1]]
+            error.hint = did_you_mean(path, similar) or _COMMANDS_HINT
         raise
 
 

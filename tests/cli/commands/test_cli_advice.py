@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
+from kvctl.cli.commands.batch_line import ALLOWED_COMMANDS, FOREIGN_COMMANDS
 from kvctl.cluster.state.autoscale import AutoscaleState, write_state
 from tests.cli.shown_lines import command_words
 
@@ -63,6 +66,8 @@ def test_autoscale_status_says_how_to_lift_the_cpu_limit(kvctl, shop):
         ("quit", "Ctrl-D"),
         ("shutdown", "put, get"),
         ("flushall", "put, get"),
+        ("-o json flushall", "put, get"),
+        ("hdel user name", "put, get"),
         ("putt", "`put`"),
         ("PUT a b", "did you mean `put`?"),
         ("INCR a", "did you mean `incr`?"),
@@ -75,3 +80,11 @@ def test_a_batch_suggests_only_what_it_can_run(kvctl, simulated, line, hint):
     assert result.code == 2
     assert hint in result.stderr
     assert "--purge" not in result.stderr
+
+
+def test_a_batch_can_run_the_equivalents_of_foreign_commands(kvctl, simulated):
+    for name in FOREIGN_COMMANDS:
+        result = kvctl("batch", stdin=f"{name} a b\n".encode())
+        suggested = re.findall(r"`(?:kvctl )?([^`]+)`", result.stderr)
+        assert suggested, name
+        assert all(command.startswith(ALLOWED_COMMANDS) for command in suggested), name
