@@ -14,6 +14,7 @@ node logs each scaling decision, including blocked ones, as an event.
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -50,6 +51,8 @@ SAMPLE_INTERVAL_S: Final = 5.0
 SAMPLE_INTERVAL_S_MIN: Final = 0.5
 """The shortest interval at any `autoscale.speedup`, because sampling puts load on the nodes."""
 RESTART_DELAY_S: Final = 1.0
+_MEASUREMENT: Final = re.compile(r"(?<![\w-])\d+")
+"""A number that is not part of a node's name. It may change with every sample."""
 
 
 def run_autoscaler(role: str, cluster: BuiltinEngine) -> None:
@@ -166,8 +169,7 @@ class Worker:
         A decision to change the cluster is always reported. A blocked decision is reported only if
         the reasons that block it have changed since the previous decision.
         """
-        # Ignore the numbers in parentheses, which change with every sample.
-        reasons = tuple(reason.partition(" (")[0] for reason in decision.blocked)
+        reasons = tuple(_MEASUREMENT.sub("", reason) for reason in decision.blocked)
         if decision.action == STAY and reasons == self._reported_reasons:
             return
         self._reported_reasons = reasons

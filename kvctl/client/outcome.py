@@ -19,6 +19,7 @@ from kvctl.text.command_hints import kvctl_command
 from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
+    RESOLVE_PLACEHOLDER,
     ConditionFailedError,
     FailureKind,
     IndeterminateError,
@@ -48,7 +49,6 @@ _HINT_CHECK_CONDITIONAL = (
     "read the key to check whether the write was applied: if it was, repeating it can fail its "
     "own condition"
 )
-_RESOLVE_PLACEHOLDER = "kvctl resolve KEY"
 _HINT_UNREACHABLE = "run `kvctl status` to check the nodes, or `kvctl up` to start them"
 
 
@@ -84,9 +84,8 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
             hint="run `kvctl restart --all` to upgrade the nodes",
         )
     hint = failed.hint
-    if _RESOLVE_PLACEHOLDER in hint:
-        # The node sends a placeholder because it cannot quote the key for a shell command.
-        hint = hint.replace(_RESOLVE_PLACEHOLDER, kvctl_command("resolve", pending.key.decode()))
+    if RESOLVE_PLACEHOLDER in hint:
+        hint = hint.replace(RESOLVE_PLACEHOLDER, kvctl_command("resolve", pending.key.decode()))
     if failed.kind == FailureKind.INDETERMINATE and (pending.is_update or not hint):
         hint = _indeterminate_hint(pending)
     if failed.sufficient_w:

@@ -24,6 +24,8 @@ LINEARIZABLE_HINT = (
     "create a second cluster with `kvctl -c NAME up --linearizable PREFIX`, and use a key with "
     "that prefix"
 )
+RESOLVE_PLACEHOLDER = "kvctl resolve KEY"
+"""The command in a node's hint that the client completes, because a node cannot quote the key."""
 
 
 class FailureKind(IntEnum):

@@ -19,8 +19,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-import msgspec
-
 from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
 from kvctl.cluster.state.process_registry import NodeRun
 from kvctl.errors import NodeStartError
@@ -253,8 +251,7 @@ def read_exit_reason(directory: ClusterDirectory, name: str, nonce: str = "") ->
     """
     record = read_exit_record(directory.node(name), nonce)
     if record is not None and record.message:
-        hint = record.hint.replace("kvctl wipe NODE", f"kvctl wipe {name}")
-        return msgspec.structs.replace(record, hint=hint)
+        return record
     try:
         lines = directory.stderr_path(name).read_text(errors="replace").strip().splitlines()
     except OSError:

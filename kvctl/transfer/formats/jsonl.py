@@ -335,9 +335,12 @@ def _unreadable_error(error: BaseException, text: bytes) -> InvalidRequestError:
             "the array that starts on this line has no closing ]; records may be missing",
             hint="check whether the file is truncated; reloading the complete file is safe",
         )
-    reason = describe_decode_error(error, text)
-    hint = ENCODING_HINT if reason.startswith("invalid UTF-8") else _HINT
-    return InvalidRequestError(f"invalid record: {reason}", hint=hint)
+    message = f"invalid record: {describe_decode_error(error, text)}"
+    try:
+        text.decode()
+    except UnicodeDecodeError:
+        return InvalidRequestError(message, hint=ENCODING_HINT)
+    return InvalidRequestError(message, hint=_HINT)
 
 
 def _decode_record(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:

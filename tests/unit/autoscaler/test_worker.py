@@ -53,3 +53,12 @@ def test_a_blocked_decision_is_logged_again_only_after_its_reasons_change(engine
         worker._report(nodes, Decision(STAY, 0.9, "busy", blocked), len(CONFIG.nodes))
     logged = [call.args[0]["n1"].blocked for call in nodes.query.call_args_list]
     assert logged == [("CPU (91%)",), ("CPU (93%)",), ("n2 is paused",)]
+
+
+@pytest.mark.ci
+def test_another_node_is_a_new_reason_but_another_measurement_is_not(engine: Mock) -> None:
+    worker, nodes = Worker(engine), Mock(names=CONFIG.names)
+    for reason in ("12 s left", "7 s left", "db-1 is down", "db-2 is down"):
+        worker._report(nodes, Decision(STAY, 0.9, "busy", (reason,)), len(CONFIG.nodes))
+    logged = [call.args[0]["n1"].blocked for call in nodes.query.call_args_list]
+    assert logged == [("12 s left",), ("db-1 is down",), ("db-2 is down",)]

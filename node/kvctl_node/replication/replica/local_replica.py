@@ -42,7 +42,7 @@ from kvctl_node.causality.idempotency import (
 from kvctl_node.causality.pruning import prune_context, unused_entries
 from kvctl_node.causality.register import decode_proposal
 from kvctl_node.config import LimitsConfig, TimingConfig
-from kvctl_node.errors import CorruptRecordError, OverloadedError
+from kvctl_node.errors import RESOLVE_PLACEHOLDER, CorruptRecordError, OverloadedError
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ports import Record, RecordReader, StorageEngine
 from kvctl_node.ports.outbox import Outbox
@@ -354,7 +354,7 @@ class Replica:
         siblings = sum(sibling.type is ValueType.VALUE for sibling in stored.siblings)
         if siblings <= limits.siblings_max and size_bytes <= limits.record_bytes_max:
             return
-        hint = "run `kvctl resolve KEY` to review and resolve the siblings, then retry"
+        hint = f"run `{RESOLVE_PLACEHOLDER}` to review and resolve the siblings, then retry"
         if siblings > limits.siblings_max:
             raise OverloadedError(
                 f"too many siblings: the key already has {siblings - 1}", hint=hint
