@@ -86,7 +86,10 @@ def test_the_outage_demo_fails_if_the_last_node_loses_its_disk(tmp_path: Path) -
     )
     result, code = run_demo(tmp_path, "run", str(path), "--timing", "fast")
     failed = [check["claim"] for check in result["checks"] if check["verdict"] == "no"]
-    assert (failed, code) == (["no acknowledged write is lost"], 1), result
+    lost = "no acknowledged write is lost"
+    wrong = "no read was wrong, or staler than the quorums permit"  # if the load reads a lost key
+    assert failed in ([lost], [wrong, lost]), result
+    assert code == 1
 
 
 @pytest.mark.long
