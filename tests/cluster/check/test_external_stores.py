@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import redis
 
-from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.read_back import ReadBack
 from kvctl.bench.runner import run_bench
 from kvctl.bench.worker import WorkerConfig
@@ -135,8 +134,9 @@ def test_benchmark_reports_the_keys_that_an_external_store_lost(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def lose_keys_and_run(check: ReadBack) -> None:
-        with connect_external(url) as client:
-            remove_keys(client)
+        with connect_external(url) as client, client.batch(4) as batch:
+            for key in check.unchecked:
+                batch.delete(key)
         run(check)
 
     options = WorkloadOptions(seconds=0.1, in_flight=4, keys=8, rate=50, verify=True)
