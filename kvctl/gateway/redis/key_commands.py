@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from kvctl.client.results import GetResult, Version
 from kvctl.gateway.redis.atomic_commands import set_atomically
@@ -14,7 +15,7 @@ from kvctl.gateway.redis.command_context import (
 )
 from kvctl.gateway.redis.expiry_commands import parse_string_options
 from kvctl.gateway.redis.key_batch import KeyState
-from kvctl.gateway.redis.key_scheduler import Procedure
+from kvctl.gateway.redis.key_scheduler import Procedure, Step
 from kvctl.gateway.redis.read_modify_write import Entry, read_step, string_of, write_step
 from kvctl.gateway.redis.resp_encoder import OK, STATUS_OK, Members, Status, Value
 from kvctl.gateway.redis.resp_parser import parse_int, parse_uint
@@ -36,10 +37,13 @@ def _content(version: Version) -> Value:
 
 
 def _read_versions(
-    gateway: GatewayContext, reply: ReplySlot, key: bytes, to_value: Callable[[GetResult], Value]
+    gateway: GatewayContext,
+    reply: ReplySlot,
+    key: bytes,
+    get: Step,
+    to_value: Callable[[GetResult], Value],
 ) -> None:
     """Reply with `to_value(result)`, which needs more of the cluster's result than `KeyState`."""
-    get = read_step(gateway.batch, reply.session.r)
 
     def steps() -> Procedure[Value]:
         return to_value((yield get))
@@ -51,14 +55,16 @@ def _siblings(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes])
     def to_value(result: GetResult) -> Value:
         return [[format_dot(sibling.dot), _content(sibling)] for sibling in result.siblings]
 
-    _read_versions(gateway, reply, arguments[1], to_value)
+    get = partial(gateway.batch.get, r=reply.session.r)
+    _read_versions(gateway, reply, arguments[1], get, to_value)
 
 
 def _context(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     def to_value(result: GetResult) -> Value:
         return [result.context, list(map(_content, result.siblings))]
 
-    _read_versions(gateway, reply, arguments[1], to_value)
+    get = read_step(gateway.batch, reply.session.r)
+    _read_versions(gateway, reply, arguments[1], get, to_value)
 
 
 def _resolve(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:

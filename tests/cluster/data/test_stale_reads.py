@@ -130,6 +130,8 @@ def test_every_interface_follows_the_cluster(on: Outage) -> None:
     assert on.http_get()[1] == b"alice"
     with on.redis() as connection:
         assert connection.mget(on.key, on.counter) == [b"alice", b"1"]
+        [(_, sibling)] = connection.execute_command("KV.SIBLINGS", on.key)
+        assert sibling == b"alice"
     assert "possibly stale copy on n3" in " ".join(on.run("why", on.key).stdout.split())
     with pytest.raises(kvctl.UnavailableError):
         on.cluster.client(allow_stale=False).get(on.key)
