@@ -65,6 +65,12 @@ def validate_selector(text: str) -> None:
     _parse(text)
 
 
+def first_segment(text: str) -> str:
+    """Return the start of a selector's path, such as `nodes` or `[*]`."""
+    _, segments = _parse(text)
+    return segments[0][0].removeprefix(".")
+
+
 def compile_pattern(pattern: str, hint: str) -> re.Pattern[str]:
     """Compile a regular expression, or raise `SelectionSyntaxError` with the hint."""
     try:

@@ -20,16 +20,17 @@ from kvctl.demos.bench_checks import (
 from kvctl.demos.bench_sample import Sample
 from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.exit_codes import check_exit_code, implicit_assertion, path_advice
-from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
+from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, first_segment, select
 from kvctl.demos.step import Step
 from kvctl.demos.step_commands import injects_fault
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Verdict
 
-_STREAMS = ("stdout", "stderr")
-_NEED_ALL_OUTPUT = ("lacks", "equals")
-"""The comparisons that hold of a stream only because some text is absent."""
+_STREAMS = ("stdout", "stderr", "[*]")
+"""The selectors of a whole stream, as text or as JSON Lines."""
+_NEED_ALL_OUTPUT = ("lacks", "equals", "any_order", "at_most")
+"""The comparisons that hold of a stream only because some output is absent."""
 
 
 class Observation(NamedTuple):
@@ -145,8 +146,10 @@ def _evaluate(
         )
     evaluate = evaluate_bench_check if observation.arguments[0] == "bench" else evaluate_check
     result = evaluate(check, observation.document, variables, step=number, refutes=refutes)
-    needs_all_output = check.value.strip() in _STREAMS and check.comparison[0] in _NEED_ALL_OUTPUT
-    if observation.cut_off and needs_all_output and result.verdict is Verdict.HOLDS:
+    if not observation.cut_off or result.verdict is not Verdict.HOLDS:
+        return result
+    is_stream = first_segment(variables.expand(check.value)) in _STREAMS
+    if is_stream and check.comparison[0] in _NEED_ALL_OUTPUT:
         reason = f"the output may be incomplete: {observation.cut_off}"
         return CheckResult(number, result.claim, Verdict.UNDECIDED, None, reason)
     return result

@@ -82,6 +82,26 @@ def test_text_that_is_absent_from_incomplete_output_proves_nothing(
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize(
+    ("options", "check"),
+    [
+        ("", {"value": ".stdout", "lacks": "ERROR"}),
+        ("-o jsonl", {"value": "[*].level", "lacks": "ERROR"}),
+        ("-o jsonl", {"value": "count([*])", "at_most": 0}),
+    ],
+)
+def test_no_selector_proves_an_absence_from_incomplete_output(
+    three_nodes: Cluster, options: str, check: dict[str, Any]
+) -> None:
+    write_app()
+    start = {"run": f"kvctl exec {options} -- {APP}", "background": "load"}
+    ending = STOP | {"check": [{"claim": "no error", **check}]}
+    result = play(three_nodes, start, HAS_STARTED, ending)
+    assert result["verdict"] == "undecided"
+    assert "before it had printed anything" in result["reason"]
+
+
+@pytest.mark.ci
 def test_a_pipeline_that_cannot_be_inspected_proves_no_absence(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
