@@ -218,7 +218,9 @@ def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
     text = "; ".join(clauses)
     unaffected = "".join(f"; all {verb}s have a quorum" for verb in shares if verb not in failing)
     longest = f"{text}; {stale}" if stale else text + unaffected
-    return [longest, text, "; ".join(brief_clauses), f"some {noun} are unavailable"]
+    is_total = all(item == UNAVAILABLE for ranges in sides.values() for item in ranges)
+    shortest = f"{'all' if is_total else 'some'} {noun} are unavailable"
+    return [longest, text, "; ".join(brief_clauses), shortest]
 
 
 def _describe_stale_share(sides: Mapping[str, Ranges], noun: str) -> str:

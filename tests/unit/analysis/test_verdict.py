@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from kvctl.analysis.availability import request_model, ring_availability
 from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.observation import ClusterObservation
-from kvctl.analysis.request_model import AVAILABLE, RangeHealth
+from kvctl.analysis.request_model import AVAILABLE, UNAVAILABLE, RangeHealth
 from kvctl.analysis.verdict import verdict
 from kvctl.engine.status_warnings import StatusWarning
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, view_after
@@ -32,3 +32,12 @@ def test_the_verdict_and_the_ring_account_for_allow_stale() -> None:
     assert min(item.health for item in ranges) is RangeHealth.DEGRADED
     texts = verdict(view, node_conditions(view), {"": ranges}).texts
     assert all("may be stale" in text for text in texts)
+
+
+def test_the_shortest_verdict_tells_a_total_outage_from_a_partial_one() -> None:
+    view = view_after(*all_up())
+    conditions = node_conditions(view)
+    total = verdict(view, conditions, {"": (UNAVAILABLE, UNAVAILABLE)})
+    partial = verdict(view, conditions, {"": (UNAVAILABLE, AVAILABLE)})
+    assert total.texts[-1] == "all keys are unavailable"
+    assert partial.texts[-1] == "some keys are unavailable"
