@@ -1,8 +1,9 @@
 """A server in place of the real Redis, which simulated tests must not reach."""
 
+import socket
 import socketserver
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import redis
 import redis.asyncio
@@ -20,8 +21,23 @@ class _Handler(socketserver.StreamRequestHandler):
 class StandIn(socketserver.ThreadingTCPServer):
     """A server that counts connections and commands, and replies 1 to each command."""
 
-    daemon_threads = True
     connections = commands = 0
+
+    def __init__(self):
+        self._accepted = []
+        super().__init__(("127.0.0.1", 0), _Handler)
+
+    def process_request(self, request, client_address):
+        request.settimeout(None)  # Celery changes the default timeout of new sockets.
+        self._accepted.append(request)
+        super().process_request(request, client_address)
+
+    def server_close(self):
+        """Disconnect the remaining clients, so that no handler thread outlives its test."""
+        for connection in self._accepted:
+            with suppress(OSError):  # Its handler has already closed it.
+                connection.shutdown(socket.SHUT_RDWR)
+        super().server_close()
 
     def client(self, library=redis):
         """Return a new client. `library` can also be `redis.asyncio` or `valkey`."""
@@ -30,7 +46,7 @@ class StandIn(socketserver.ThreadingTCPServer):
 
 @contextmanager
 def redis_stand_in():
-    with StandIn(("127.0.0.1", 0), _Handler) as server:
+    with StandIn() as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:
