@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import to_builtins
 from msgspec.structs import replace
@@ -19,9 +19,18 @@ from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Verdict
 from kvctl.text.plural import pluralize
 
-_STALL_FIELDS = ("ops", "ops_per_s", "waiting", "oldest_waiting_ms")
+_OLDEST_WAITING = "oldest_waiting_ms"
+_STALL_FIELDS = ("ops", "ops_per_s", "waiting", _OLDEST_WAITING)
 _UPPER_LIMITS = ("at_most", "less_than")
 _FAILED_REQUEST_CODES = (ExitCode.UNAVAILABLE, ExitCode.INDETERMINATE, ExitCode.UNREACHABLE)
+
+
+class Evaluation(NamedTuple):
+    """The result of a check, and whether it is final."""
+
+    result: CheckResult
+    is_waiting: bool = False
+    """Whether the check is undecided only until a sample's waiting requests complete."""
 
 
 def evaluate_bench_check(
@@ -30,7 +39,7 @@ def evaluate_bench_check(
     """Evaluate a check, but leave one on `lost` undecided if unchecked keys could change it."""
 
     def evaluate(summary: Any) -> CheckResult:
-        return evaluate_check(check, summary, variables, step=step, refutes=refutes)
+        return _evaluate_metrics(check, summary, variables, step=step, refutes=refutes)
 
     result = evaluate(document)
     if _field(check) != "lost" or result.verdict is Verdict.UNDECIDED or not document:
@@ -53,29 +62,50 @@ def evaluate_bench_check(
 
 def evaluate_sample_check(
     check: Check, sample: Sample, variables: Variables, *, step: int, refutes: bool, waits: bool
-) -> CheckResult:
+) -> Evaluation:
     """Evaluate a check, but fail a latency limit that the waiting requests already exceed.
 
     If `waits`, any other check that those requests could change is undecided.
     """
 
     def evaluate(metrics: Any) -> CheckResult:
-        return evaluate_check(check, metrics, variables, step=step, refutes=refutes)
+        return _evaluate_metrics(check, metrics, variables, step=step, refutes=refutes)
 
     result = evaluate(to_builtins(sample.interval))
     comparison, operand = check.comparison
     reached = evaluate(sample.with_current_ages())
     is_exceeded = comparison in _UPPER_LIMITS and reached.verdict is not Verdict.HOLDS
     if is_exceeded and reached.found != result.found:
-        return replace(reached, problem=f"{describe_waiting(sample.interval)}; {reached.problem}")
+        problem = f"{describe_waiting(sample.interval)}; {reached.problem}"
+        return Evaluation(replace(reached, problem=problem))
     if waits and not sample.is_complete:
         with suppress(ValueNotFoundError):  # `evaluate` has reported it.
             operand = variables.expand_value(operand)
         for metrics in sample.possible_metrics(operand):
             if evaluate(metrics).verdict is not result.verdict:
-                reason = sample.incomplete_reason
-                return CheckResult(step, result.claim, Verdict.UNDECIDED, None, reason)
-    return result
+                reason = f"{describe_waiting(sample.interval)}, could change the result"
+                undecided = CheckResult(step, result.claim, Verdict.UNDECIDED, None, reason)
+                return Evaluation(undecided, is_waiting=True)
+    return Evaluation(result)
+
+
+def _evaluate_metrics(
+    check: Check, document: Any, variables: Variables, *, step: int, refutes: bool
+) -> CheckResult:
+    """Evaluate a check, in which `oldest_waiting_ms` counts as 0 if no request is waiting."""
+    result = evaluate_check(check, _with_zero_wait(document), variables, step=step, refutes=refutes)
+    if _field(check) != _OLDEST_WAITING or result.found != 0:
+        return result
+    problem = result.problem and f"{result.problem}, but no request is waiting"
+    return replace(result, found=None, problem=problem)
+
+
+def _with_zero_wait(document: Any) -> Any:
+    if isinstance(document, list):
+        return [_with_zero_wait(line) for line in document]
+    if isinstance(document, dict) and document.get("waiting") == 0:
+        return document | {_OLDEST_WAITING: 0}
+    return document
 
 
 def expects_stall(checks: Sequence[Check], sample: Sample, variables: Variables) -> bool:
@@ -85,11 +115,10 @@ def expects_stall(checks: Sequence[Check], sample: Sample, variables: Variables)
     """
 
     def holds(check: Check, metrics: Any) -> bool:
-        result = evaluate_check(check, metrics, variables, step=0, refutes=True)
+        result = _evaluate_metrics(check, metrics, variables, step=0, refutes=True)
         return result.verdict is Verdict.HOLDS
 
     actual, unstalled = to_builtins(sample.interval), sample.without_stall()
-    unstalled["oldest_waiting_ms"] = 0  # Unlike null, this satisfies an upper limit.
     return any(holds(check, actual) and not holds(check, unstalled) for check in checks)
 
 

@@ -14,7 +14,6 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from kvctl.bench.histogram import LatencyHistogram
-from kvctl.bench.interval_table import describe_waiting
 from kvctl.bench.progress import Snapshot
 from kvctl.bench.workload import SECONDS_MAX
 from kvctl.schemas.reports import BenchInterval
@@ -33,6 +32,8 @@ class Sample(NamedTuple):
     end: Snapshot
     taken_s: float
     """When the sample was taken, as `elapsed_s`. `end` is later if it has waited for requests."""
+    start_event: str
+    """What happened at `start`, worded to follow "since"."""
 
     @property
     def interval(self) -> BenchInterval:
@@ -44,9 +45,9 @@ class Sample(NamedTuple):
         oldest_s = LatencyHistogram(self.end.waiting_ages).percentile_s(100)
         return oldest_s is None or oldest_s * _AGE_MARGIN < self.end.elapsed_s - self.taken_s
 
-    @property
-    def incomplete_reason(self) -> str:
-        return f"{describe_waiting(self.interval)}, could change the result"
+    def describe_period(self) -> str:
+        start_s, end_s = self.start.elapsed_s, self.end.elapsed_s
+        return f"period: {start_s:.1f}s to {end_s:.1f}s, since {self.start_event}"
 
     def with_current_ages(self) -> Metrics:
         """Return the metrics with each latency raised to what the waiting requests have reached."""

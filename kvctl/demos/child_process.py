@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.demos.pipelines import ignores_interrupt, may_hide_pipeline, pipeline_readers
+from kvctl.demos.pipelines import ignores_interrupt, may_hide_pipeline, parent_ids, pipeline_readers
 from kvctl.processes.job import GRACE_S, POLL_INTERVAL_S, Job, session_members
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.text.durations import format_duration
@@ -95,6 +95,8 @@ class ChildProcess(Job):
         """Why some output may be missing after `stop_and_drain`, or else ""."""
         self.had_pipeline = False
         """Whether `stop_and_drain` found a process that was reading another one's output."""
+        self.undisturbed_output: tuple[bytes, bytes] | None = None
+        """The stdout and stderr up to a signal that may have caused errors, if there was one."""
         with TemporaryFile() as file:  # Unlike a pipe, a file never blocks this process.
             file.write(stdin)
             file.seek(0)
@@ -165,12 +167,23 @@ class ChildProcess(Job):
                 for process in self.members()
             )
 
-        _interrupt(process for process in members if process.pid not in readers)
+        writers = [process for process in members if process.pid not in readers]
+        parents, output = parent_ids(writers), self._output()
+        _interrupt(writers)
         self.wait_until(have_exited, self._limits.interrupt_grace_s)
-        if late := [process for process in self.members() if process.pid in readers]:
+        remaining = self.members()
+        pids = {process.pid for process in remaining}
+        if any(pid not in pids and parent in pids - readers for pid, parent in parents.items()):
+            # A script has outlived the signal, and may report its interrupted command as failed.
+            self.undisturbed_output = output
+        if pids & readers:
             self.cut_off = "a process in the pipeline was still reading, and had to be interrupted"
-            _interrupt(late)
+            self.undisturbed_output = self.undisturbed_output or self._output()
+            _interrupt(process for process in remaining if process not in writers)
             self.wait_until(have_exited, self._limits.interrupt_grace_s)
+
+    def _output(self) -> tuple[bytes, bytes]:
+        return bytes(self.stdout), bytes(self.stderr)
 
     def _is_output_open(self) -> bool:
         """Return True if any process can still write to the child's stdout or stderr."""

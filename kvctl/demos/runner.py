@@ -238,7 +238,7 @@ class ScenarioRunner:
         if step.sleep or step.workload:
             self._reporter.on_action(_describe_action(step))
         if step.since == "step":
-            self._begin_sample(step)
+            self._begin_sample(step.sample, "this step began")
         if step.sleep:
             self._pause(step.sleep_s)
         if step.sample:
@@ -252,9 +252,9 @@ class ScenarioRunner:
         stdin = self._render_input(step)
         if stdin:
             self._reporter.on_notes([input_note(stdin)])
-        for later in takewhile(lambda later: not later.run, self._scenario.steps[number:]):
-            if later.since == "command":
-                self._begin_sample(later)
+        for name, sample in _next_samples(self._scenario.steps[number:]).items():
+            if sample.since == "command":
+                self._begin_sample(name, "the last command began")
         if step.background:
             return self._start_workload(number, step, arguments, stdin)
         return self._check_command(number, step, arguments, stdin)
@@ -291,10 +291,10 @@ class ScenarioRunner:
         self._record(CheckResult(number, claim, Verdict.UNDECIDED, None, problem))
         return False
 
-    def _begin_sample(self, step: Step) -> None:
-        """Begin the step's sample now, unless its workload has yet to start."""
-        if isinstance(workload := self._unfinished.get(step.sample), BenchWorkload):
-            workload.begin_sample()
+    def _begin_sample(self, name: str, event: str) -> None:
+        """Begin a workload's next sample now, unless the workload has yet to start."""
+        if isinstance(workload := self._unfinished.get(name), BenchWorkload):
+            workload.begin_sample(event)
 
     def _check_sample(self, number: int, step: Step) -> bool:
         workload = self._unfinished[step.sample]
@@ -313,6 +313,8 @@ class ScenarioRunner:
             observation = workload.sample(must_wait, timeout_s, self._pause, with_header=is_first)
             is_first = False
             self._report(bench_transcript(observation.result, observation.document, show))
+            if observation.sample is not None:
+                self._reporter.on_notes([observation.sample.describe_period()])
             return observation
 
         return self._conclude(step, *self._retry(number, step, sample))
@@ -432,6 +434,15 @@ class ScenarioRunner:
             return Verdict.UNDECIDED, "the scenario has no checks, so nothing was tested"
         count = len(self._results)
         return Verdict.HOLDS, "1 check passed" if count == 1 else f"all {count} checks passed"
+
+
+def _next_samples(steps: Sequence[Step]) -> dict[str, Step]:
+    """Return the first step that samples each workload, among those before the next command."""
+    samples: dict[str, Step] = {}
+    for step in takewhile(lambda step: not step.run, steps):
+        if step.sample:
+            samples.setdefault(step.sample, step)
+    return samples
 
 
 def _describe_action(step: Step) -> str:

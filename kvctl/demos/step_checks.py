@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from kvctl.demos.assertions import Check, evaluate_check
 from kvctl.demos.bench_checks import (
+    Evaluation,
     evaluate_bench_check,
     evaluate_sample_check,
     expects_stall,
@@ -46,6 +47,8 @@ class Observation(NamedTuple):
     """How a workload had ended before the step could stop it, or "" if it had not."""
     cut_off: str = ""
     """Why the output of a stopped program may be incomplete, or else ""."""
+    undisturbed: CommandResult | None = None
+    """The output of a stopped program up to a signal that may have caused errors, if any did."""
     sample: Sample | None = None
 
 
@@ -78,9 +81,7 @@ def check_step(
     """
     arguments, outcome = observation.arguments, observation.result
     if step.extract:
-        text = outcome.stdout.decode("utf-8", "replace") + outcome.stderr
-        fields = extract_fields(text, step.extract)
-        observation = observation._replace(document=observation.document | fields)
+        observation = observation._replace(document=_extract(step, arguments, outcome))
     exit_check = check_exit_code(number, step, arguments, outcome)
     is_bench = arguments[0] == "bench" and not outcome.problem
     expects_errors = is_bench and step.exit == ExitCode.NO
@@ -97,8 +98,9 @@ def check_step(
                 with suppress(ValueNotFoundError):  # Cleanup needs the ID of a late fault too.
                     bindings[name] = select(observation.document, variables.expand(selector))
         return Attempt(observation, [exit_check], bindings)
-    results, bindings = _check_output(number, step, observation, variables)
-    if observation.sample is not None and _are_waiting(results, observation.sample):
+    evaluations, bindings = _check_output(number, step, observation, variables)
+    results = [evaluation.result for evaluation in evaluations]
+    if _are_waiting(evaluations):
         return Attempt(observation, results, bindings, is_waiting=True)
     if not (step.sample or (observation.is_stopped and step.exit is None)):
         results.insert(0, exit_check)
@@ -108,9 +110,18 @@ def check_step(
     return Attempt(observation, results, bindings)
 
 
+def _extract(step: Step, arguments: Sequence[str], outcome: CommandResult) -> Any:
+    """Return the document of a command's output, with any fields that `extract` defines."""
+    document = outcome.document(arguments)
+    if not step.extract:
+        return document
+    text = outcome.stdout.decode("utf-8", "replace") + outcome.stderr
+    return document | extract_fields(text, step.extract)
+
+
 def _check_output(
     number: int, step: Step, observation: Observation, variables: Variables
-) -> tuple[list[CheckResult], dict[str, Any]]:
+) -> tuple[list[Evaluation], dict[str, Any]]:
     """Return the results of `require` and `check`, and the variables that `let` sets."""
     arguments, document = observation.arguments, observation.document
     bindings: dict[str, Any] = {}
@@ -120,13 +131,14 @@ def _check_output(
         except ValueNotFoundError as error:
             claim = implicit_assertion(arguments)
             reason = f"cannot set variable {name!r}: {error.message}"
-            return [CheckResult(number, claim, Verdict.UNDECIDED, None, reason)], bindings
+            undecided = CheckResult(number, claim, Verdict.UNDECIDED, None, reason)
+            return [Evaluation(undecided)], bindings
     variables = Variables(variables | bindings)
     evaluate = partial(_evaluate, number, step, observation, variables)
-    results = [evaluate(check, refutes=False) for check in step.require]
-    if _all_hold(results):
-        results += [evaluate(check, refutes=True) for check in step.check]
-    return results, bindings
+    evaluations = [evaluate(check, refutes=False) for check in step.require]
+    if _all_hold([evaluation.result for evaluation in evaluations]):
+        evaluations += [evaluate(check, refutes=True) for check in step.check]
+    return evaluations, bindings
 
 
 def _evaluate(
@@ -137,7 +149,7 @@ def _evaluate(
     check: Check,
     *,
     refutes: bool,
-) -> CheckResult:
+) -> Evaluation:
     """Evaluate a check, but leave it undecided if what was not observed could change it."""
     if (sample := observation.sample) is not None:
         waits = not expects_stall((*step.require, *step.check), sample, variables)
@@ -146,19 +158,27 @@ def _evaluate(
         )
     evaluate = evaluate_bench_check if observation.arguments[0] == "bench" else evaluate_check
     result = evaluate(check, observation.document, variables, step=number, refutes=refutes)
-    if not observation.cut_off or result.verdict is not Verdict.HOLDS:
-        return result
-    is_stream = first_segment(variables.expand(check.value)) in _STREAMS
-    if is_stream and check.comparison[0] in _NEED_ALL_OUTPUT:
-        reason = f"the output may be incomplete: {observation.cut_off}"
-        return CheckResult(number, result.claim, Verdict.UNDECIDED, None, reason)
-    return result
+    reason = ""
+    if result.verdict is Verdict.HOLDS and observation.cut_off:
+        is_stream = first_segment(variables.expand(check.value)) in _STREAMS
+        if is_stream and check.comparison[0] in _NEED_ALL_OUTPUT:
+            reason = f"the output may be incomplete: {observation.cut_off}"
+    elif result.verdict is Verdict.NO and observation.undisturbed is not None:
+        document = _extract(step, observation.arguments, observation.undisturbed)
+        earlier = evaluate(check, document, variables, step=number, refutes=refutes)
+        if earlier.verdict is not Verdict.NO:
+            reason = (
+                "it failed only on output that `stop` may have caused by interrupting a command"
+            )
+    if reason:
+        result = CheckResult(number, result.claim, Verdict.UNDECIDED, None, reason)
+    return Evaluation(result)
 
 
-def _are_waiting(results: Sequence[CheckResult], sample: Sample) -> bool:
-    """Return True if only the sample's waiting requests keep the results from passing."""
-    problems = {result.problem for result in results if result.verdict is not Verdict.HOLDS}
-    return problems == {sample.incomplete_reason}
+def _are_waiting(evaluations: Sequence[Evaluation]) -> bool:
+    """Return True if only a sample's waiting requests keep the checks from passing."""
+    unmet = [item for item in evaluations if item.result.verdict is not Verdict.HOLDS]
+    return bool(unmet) and all(item.is_waiting for item in unmet)
 
 
 def _why_untested(step: Step, observation: Observation) -> str:

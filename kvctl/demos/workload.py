@@ -168,6 +168,12 @@ class ProgramWorkload(Workload):
         # What a program prints to stderr after the signal may only be a traceback.
         if may_not_have_started and not (had_printed or observation.result.stdout):
             cut_off = "the program was stopped before it had printed anything; set `ready`"
+        if self._child.undisturbed_output is not None:
+            stdout, stderr = self._child.undisturbed_output
+            undisturbed = observation.result._replace(
+                stdout=stdout, stderr=stderr.decode("utf-8", "replace")
+            )
+            observation = observation._replace(undisturbed=undisturbed)
         return observation._replace(is_stopped=is_stopped, cut_off=cut_off)
 
     def _explain_late_start(self, problem: str) -> str:
@@ -222,7 +228,7 @@ class BenchWorkload(Workload):
             control.close()
             raise
         self._has_measured = False
-        self._sample_start = Snapshot()
+        self._sample_start, self._start_event = Snapshot(), "the measurement began"
         self._sample_problem = ""
         """Why the start of the next sample is unknown, or else ""."""
 
@@ -232,10 +238,10 @@ class BenchWorkload(Workload):
         except KvctlError as error:
             return error.message
 
-    def begin_sample(self) -> None:
-        """Exclude the requests that have completed so far from the next sample."""
+    def begin_sample(self, event: str) -> None:
+        """Exclude the requests that have completed before `event` from the next sample."""
         try:
-            self._sample_start = self._control.snapshot()
+            self._sample_start, self._start_event = self._control.snapshot(), event
         except KvctlError as error:
             self._sample_problem = error.message
 
@@ -257,7 +263,7 @@ class BenchWorkload(Workload):
             end = self._control.snapshot()
             if end.phase is not Phase.MEASURING:
                 return self._give_up(self.ENDED)
-            sample = Sample(self._sample_start, end, end.elapsed_s)
+            sample = Sample(self._sample_start, end, end.elapsed_s, self._start_event)
             for _ in poll(timeout_s, every_s=POLL_INTERVAL_S, first_s=_FIRST_POLL_S, sleep=pause):
                 sample = sample._replace(end=self._control.snapshot())
                 observation = self._observe_sample(sample, with_header)
@@ -265,7 +271,7 @@ class BenchWorkload(Workload):
                     break
         except KvctlError as error:
             return self._give_up(error.message)
-        self._sample_start = sample.end
+        self._sample_start, self._start_event = sample.end, "the previous sample"
         return observation
 
     def _observe_sample(self, sample: Sample, with_header: bool) -> Observation:

@@ -33,10 +33,11 @@ def sample(ops: int, waiting: int, age_s: float, *, waited_s: float = 0, **count
         waiting_ages=histogram(waiting, age_s),
         **counts,
     )
-    return Sample(Snapshot(), end, TAKEN_S)
+    return Sample(Snapshot(), end, TAKEN_S, "the measurement began")
 
 
 HEALTHY = sample(1000, 2, 0.001)
+IDLE = sample(1000, 0, 0)
 FROZEN = sample(50, 600, 3)
 STALLED = sample(0, 600, 3)
 
@@ -80,7 +81,7 @@ def outcome(taken: Sample, *checks: str, kind: str = "check") -> str:
         (HEALTHY, ["ops at_least 1", "p99_ms at_most 100"], "holds"),
         (sample(1000, 2, 0.001, waited_s=0.01), ["errors equals 0", "max_ms at_most 9"], "holds"),
         (sample(1000, 2, 0.011, waited_s=0.01), ["errors equals 0"], "waits"),
-        (sample(1000, 0, 0), ["errors equals 0"], "holds"),
+        (IDLE, ["errors equals 0"], "holds"),
     ],
 )
 def test_a_check_is_decided_only_if_the_waiting_requests_cannot_change_it(
@@ -93,6 +94,21 @@ def test_a_check_is_decided_only_if_the_waiting_requests_cannot_change_it(
 def test_a_step_that_expects_a_stall_does_not_wait_for_its_end(stall: str) -> None:
     assert outcome(STALLED, stall, "errors equals 0") == "holds"
     assert outcome(STALLED, stall, "max_ms at_most 1000") == "no"
+
+
+@pytest.mark.parametrize(
+    ("taken", "check", "expected"),
+    [
+        (IDLE, "oldest_waiting_ms at_most 100", "holds"),
+        (IDLE, "oldest_waiting_ms at_least 100", "no"),
+        (FROZEN, "oldest_waiting_ms at_most 100", "no"),
+        (sample(0, 0, 0, rejected=9), "p99_ms at_most 100", "no"),
+    ],
+)
+def test_only_the_age_of_no_waiting_request_counts_as_zero(
+    taken: Sample, check: str, expected: str
+) -> None:
+    assert outcome(taken, check) == expected
 
 
 def test_a_requirement_waits_too_but_never_fails_the_run() -> None:

@@ -139,5 +139,19 @@ def test_a_stall_does_not_pass_as_the_absence_of_errors() -> None:
     assert verdicts({"sample": "load"}, ops=0) == set()
 
 
+def test_an_interval_of_bench_meets_a_limit_on_waiting_and_keeps_its_null() -> None:
+    checks = [
+        {"claim": "c", "value": "[0].oldest_waiting_ms", limit: 100}
+        for limit in ("at_most", "at_least")
+    ]
+    fields = msgspec.convert(step("bench --interval 1s -o jsonl", check=checks), Step)
+    lines = [{"waiting": 0, "oldest_waiting_ms": None}, {"ops": 9}]
+    observation = Observation(["bench"], CommandResult(0, b"", ""), lines)
+    _, upper, lower = check_step(1, fields, observation, Variables(), "").results
+    assert (upper.verdict.value, upper.found, upper.problem) == ("holds", None, "")
+    assert (lower.verdict.value, lower.found) == ("no", None)
+    assert "no request is waiting" in lower.problem
+
+
 def test_a_count_that_was_extracted_as_text_is_compared_as_it_is() -> None:
     assert verdicts(step("bench", check=equals(lost=0)), lost=0, unchecked="1,200") == set()
