@@ -9,7 +9,7 @@ import inspect
 import re
 import subprocess
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -17,6 +17,16 @@ from pathlib import Path
 
 def digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:10]
+
+
+def modules(paths: Iterable[Path]) -> list[Path]:
+    """Return the modules at or below the paths."""
+    found = (path.rglob("*.py") if path.is_dir() else [path] for path in paths)
+    return sorted({module for below in found for module in below})
+
+
+def module_name(path: Path) -> str:
+    return ".".join(path.with_suffix("").parts).removeprefix("node.").removesuffix(".__init__")
 
 
 @dataclass(frozen=True)
@@ -37,8 +47,7 @@ class Function:
 
     def replace(self, source: str) -> None:
         """Give the function a new body in this process, for every existing reference to it."""
-        module_name = ".".join(self.path.with_suffix("").parts).removeprefix("node.")
-        module = importlib.import_module(module_name.removesuffix(".__init__"))
+        module = importlib.import_module(module_name(self.path))
         owner = getattr(module, self.class_name) if self.class_name else module
         member = vars(owner)[self.name]
         accessors = (getattr(member, name, None) for name in ("fset", "fget", "func"))
@@ -64,21 +73,26 @@ def _is_overload(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
     return "overload" in map(ast.unparse, node.decorator_list)
 
 
-def read_functions(path: Path) -> Iterator[Function]:
-    text = path.read_text(encoding="utf-8")
+def definitions(path: Path, text: str, tree: ast.Module) -> Iterator[tuple[Function, ast.stmt]]:
+    """Yield each function of a module, with its node in the module's syntax tree."""
     lines = text.splitlines(keepends=True)
-    for top in ast.parse(text).body:
+    for top in tree.body:
         class_name, nodes = (top.name, top.body) if isinstance(top, ast.ClassDef) else ("", [top])
         for node in nodes:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not _is_overload(node):
                 indent = " " * node.col_offset
                 span = range(node.lineno, node.end_lineno + 1)
                 source = "".join(lines[number - 1].removeprefix(indent) for number in span)
-                yield Function(path, class_name, node.name, span, source)
+                yield Function(path, class_name, node.name, span, source), node
+
+
+def read_functions(path: Path) -> list[Function]:
+    text = path.read_text(encoding="utf-8")
+    return [function for function, _ in definitions(path, text, ast.parse(text))]
 
 
 def changed_lines(commit: str, paths: list[Path]) -> dict[Path, set[int]]:
-    """Return the lines of tracked modules under `paths` that have changed since `commit`."""
+    """Return the lines of the modules under `paths` that have changed since `commit`."""
     options = ["--unified=0", "--no-prefix", "--no-color", "--no-ext-diff", "--diff-filter=d"]
     diff = subprocess.check_output(["git", "diff", *options, commit, "--", *paths], text=True)
     changed: dict[Path, set[int]] = {}
@@ -87,4 +101,7 @@ def changed_lines(commit: str, paths: list[Path]) -> dict[Path, set[int]]:
             lines = changed.setdefault(Path(line[4:]), set())
         elif hunk := re.match(r"@@ \S+ \+(\d+)(?:,(\d+))? @@", line):
             lines.update(range(int(hunk[1]), int(hunk[1]) + int(hunk[2] or 1)))
+    command = ["git", "ls-files", "--others", "--exclude-standard", "--", *paths]
+    for path in map(Path, subprocess.check_output(command, text=True).splitlines()):
+        changed[path] = set(range(1, len(path.read_bytes().splitlines()) + 1))
     return {path: lines for path, lines in changed.items() if path.suffix == ".py"}

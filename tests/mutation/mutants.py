@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import ast
 import difflib
-from collections.abc import Iterator, MutableMapping
-from dataclasses import dataclass
-from functools import cached_property
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import cached_property, partial
 from itertools import zip_longest
 
 import libcst as cst
@@ -41,12 +41,20 @@ class Mutant:
     """A function with one change."""
 
     function: Function
-    operator: str
-    source: str
+    id: str
+    render: Callable[[], str] = field(compare=False)
 
     @cached_property
-    def id(self) -> str:
-        return digest(self.function.id + self.source)
+    def source(self) -> str:
+        """The mutated function. Rendering is costly, so a sample renders only what it draws."""
+        return self.render()
+
+    def is_valid(self) -> bool:
+        try:
+            compile(self.source, "<mutant>", "exec")
+        except SyntaxError:
+            return False
+        return self.source != self.function.source
 
     @cached_property
     def offset(self) -> int:
@@ -71,10 +79,9 @@ class Mutant:
 
 
 class _Collector(cst.CSTVisitor):
-    def __init__(self, module: cst.Module) -> None:
-        self._module = module
-        self.sources: dict[str, str] = {}
-        """The operator that produced each distinct mutated source."""
+    def __init__(self) -> None:
+        self.changes: list[tuple[cst.CSTNode, cst.CSTNode]] = []
+        """Each node that an operator changes, with its replacement."""
 
     def on_visit(self, node: cst.CSTNode) -> bool:
         match node:
@@ -85,29 +92,21 @@ class _Collector(cst.CSTVisitor):
                 | cst.Expr(value=cst.Call(func=cst.Attribute(attr=cst.Name(value="record"))))
             ):
                 return False
-        for node_type, name, operator in OPERATORS:
+        for node_type, _, operator in OPERATORS:
             if isinstance(node, node_type):
-                for mutated in operator(node):
-                    self.sources.setdefault(self._module.deep_replace(node, mutated).code, name)
+                self.changes += [(node, mutated) for mutated in operator(node)]
         return True
 
 
-def _is_valid(source: str) -> bool:
-    try:
-        compile(source, "<mutant>", "exec")
-    except SyntaxError:
-        return False
-    return True
+def generate(function: Function) -> list[Mutant]:
+    """Return every mutant of a function, including duplicates and those that are not valid."""
+    module = cst.parse_module(function.source)
+    module.visit(collector := _Collector())
 
+    def render(node: cst.CSTNode, mutated: cst.CSTNode) -> str:
+        return module.deep_replace(node, mutated).code
 
-def generate(function: Function, cache: MutableMapping[str, dict[str, str]]) -> list[Mutant]:
-    """Return every mutant of a function."""
-    if function.id not in cache:
-        module = cst.parse_module(function.source)
-        module.visit(collector := _Collector(module))
-        cache[function.id] = {
-            source: operator
-            for source, operator in collector.sources.items()
-            if source != function.source and _is_valid(source)
-        }
-    return [Mutant(function, operator, source) for source, operator in cache[function.id].items()]
+    return [
+        Mutant(function, digest(f"{function.id} {number}"), partial(render, *change))
+        for number, change in enumerate(collector.changes)
+    ]

@@ -1,19 +1,8 @@
-"""The code that is worth mutating, and the tests to run for it.
+"""Named sets of modules for `--scope`."""
 
-A mutant does not reach a subprocess, so these tests run that code in their own process.
-"""
-
-from collections.abc import Iterable
 from pathlib import Path
-from typing import NamedTuple
 
-
-class Scope(NamedTuple):
-    code: list[Path]
-    tests: list[str]
-    is_offline: bool = False
-    """Whether the tests may connect only to their own process (see `offline`)."""
-
+from tests.mutation.functions import modules
 
 _NODE_CODE = (
     "causality/backup_restore.py",
@@ -41,15 +30,6 @@ _NODE_CODE = (
 )
 """The code that deletes data or counts toward a quorum."""
 _BACKUP_CODE = [Path("kvctl/transfer", name) for name in ("backup.py", "restore.py")]
-_NODE_TESTS = [
-    "tests/contracts/test_consent.py",
-    "tests/contracts/test_record_transfer.py",
-    "tests/scenarios",
-    "tests/simulation/consensus",
-    "tests/simulation/test_simulation_seeds.py::test_seed_violates_no_invariant",
-    "tests/unit/transfer/test_backup.py",
-    *(f"tests/unit/node/{name}" for name in ("causality", "consensus", "core", "replication")),
-]
 
 _CLIENT_CODE = (
     "check/analyze.py",
@@ -105,28 +85,6 @@ _CLIENT_CODE = (
     "transfer/restore.py",
 )
 """The code that writes or deletes data, retries a request, or decides an exit code or a verdict."""
-_CLIENT_TESTS = [
-    *(
-        f"tests/cli/commands/test_cli_{name}.py"
-        for name in ("batch", "check", "data", "scripting", "several_keys", "writes")
-    ),
-    *(
-        f"tests/cli/commands/test_cli_{name}.py"
-        for name in ("csv", "foreign_records", "load_dry_run", "load_records", "transfer")
-    ),
-    *(
-        f"tests/scenarios/requests/test_{name}.py"
-        for name in ("backups", "client_batches", "large_reads", "sleep", "suspended_client")
-    ),
-    *(f"tests/scenarios/requests/test_{name}.py" for name in ("backpressure", "bulk_outages")),
-    "tests/scenarios/requests/test_slow_nodes.py",
-    *(f"tests/unit/{name}" for name in ("check", "client", "gateway", "transfer")),
-    "tests/cli/options",
-    "tests/dashboard/actions/test_data_actions.py",
-    "tests/unit/cluster/test_lost_found_decisions.py",
-    "tests/unit/stores/test_load_verify.py",
-    "tests/unit/test_errors.py",
-]
 
 _STORES_CODE = (
     "cassandra/auth.py",
@@ -143,44 +101,9 @@ _STORES_CODE = (
     "tls.py",
 )
 """The code that turns a URL, options and credentials into a connection to another store."""
-_STORES_TEST_NAMES = (
-    *("cassandra", "cassandra_connecting", "cassandra_settings", "etcd_requests", "opening"),
-    *("redis", "redis_connecting", "redis_discovery", "rejections", "tls"),
-)
-_STORES_TESTS = [
-    "tests/unit/text/test_store_url.py",
-    *(f"tests/unit/stores/test_{name}.py" for name in _STORES_TEST_NAMES),
-    *(f"tests/cli/commands/test_cli_{name}.py" for name in ("cassandra_url", "passwords")),
-]
-
-_MEMBERSHIP_CODE = [
-    path
-    for path in sorted(Path("kvctl/cluster/membership").glob("*.py"))
-    if path.name != "local_deployment.py"
-]
-"""The decisions behind `kvctl node`, without the module that starts and stops real processes."""
-_MEMBERSHIP_TESTS = [
-    *(
-        f"tests/scenarios/membership/test_{name}.py"
-        for name in ("blocked_nodes", "node_commands", "splits")
-    ),
-    "tests/simulation/test_interrupted_commands.py",
-    "tests/unit/cluster/membership",
-]
 
 _DASHBOARD_CODE = ("dashboard/key_reports.py", "dashboard/model", "dashboard/pages")
 """The code that decides what the dashboard shows, and which rows an action applies to."""
-_DASHBOARD_TESTS = [
-    "tests/dashboard/actions",
-    "tests/dashboard/pages",
-    "tests/dashboard/test_dashboard_screens.py",
-    "tests/simulation/dashboard",
-    "tests/simulation/test_repair_progress.py",
-    "tests/unit/analysis/cluster_view/test_connectivity.py",
-    "tests/unit/dashboard/model",
-    "tests/unit/dashboard/pages",
-    "tests/unit/dashboard/test_key_reports.py",
-]
 
 _GUARD_CODE = (
     "redis/earlier_threads.py",
@@ -189,97 +112,30 @@ _GUARD_CODE = (
     "runtime/network_guard.py",
 )
 """The code that keeps a simulated test from changing the data on a real Redis server."""
-_GUARD_TESTS = [
-    f"tests/unit/simtest/runtime/test_{name}.py"
-    for name in ("delegation", "finalizers", "network_guard")
-]
 
 SCOPES = {
-    "node": Scope(
-        [*(Path("node/kvctl_node", name) for name in _NODE_CODE), *_BACKUP_CODE],
-        _NODE_TESTS,
-    ),
-    "client": Scope([Path("kvctl", name) for name in _CLIENT_CODE], _CLIENT_TESTS),
-    "dashboard": Scope(
-        [Path("kvctl", name) for name in _DASHBOARD_CODE], _DASHBOARD_TESTS, is_offline=True
-    ),
-    "stores": Scope(
-        [Path("kvctl/text/store_url.py"), *(Path("kvctl/stores", name) for name in _STORES_CODE)],
-        _STORES_TESTS,
-        is_offline=True,
-    ),
-    "guesses": Scope(
-        [Path("kvctl/cli/guesses")],
-        [f"tests/cli/framework/test_cli_{name}.py" for name in ("guesses", "guess_rules", "usage")],
-        is_offline=True,
-    ),
-    "membership": Scope(_MEMBERSHIP_CODE, _MEMBERSHIP_TESTS, is_offline=True),
-    "simulate-guards": Scope(
-        [Path("kvctl/simtest", name) for name in _GUARD_CODE], _GUARD_TESTS, is_offline=True
-    ),
+    "node": [*(Path("node/kvctl_node", name) for name in _NODE_CODE), *_BACKUP_CODE],
+    "client": [Path("kvctl", name) for name in _CLIENT_CODE],
+    "dashboard": [Path("kvctl", name) for name in _DASHBOARD_CODE],
+    "stores": [
+        Path("kvctl/text/store_url.py"),
+        *(Path("kvctl/stores", name) for name in _STORES_CODE),
+    ],
+    "guesses": [Path("kvctl/cli/guesses")],
+    "membership": [Path("kvctl/cluster/membership")],
+    "simulate-guards": [Path("kvctl/simtest", name) for name in _GUARD_CODE],
 }
-
-
-def modules(paths: Iterable[Path]) -> list[Path]:
-    """Return the modules at or below the paths."""
-    found = (path.rglob("*.py") if path.is_dir() else [path] for path in paths)
-    return sorted({module for below in found for module in below})
 
 
 def _remaining(root: str, packages: str) -> list[Path]:
     """Return the modules of these packages that no scope has yet, which includes any new one."""
-    taken = set(modules(path for scope in SCOPES.values() for path in scope.code))
+    taken = set(modules(path for code in SCOPES.values() for path in code))
     candidates = modules(Path(root, name) for name in packages.split())
     return [module for module in candidates if module not in taken]
 
 
-SCOPES["node-rest"] = Scope(
-    _remaining(
-        "node/kvctl_node",
-        "causality consensus coordinator core membership replication ring storage topology",
-    ),
-    [
-        "tests/contracts",
-        "tests/scenarios",
-        "tests/simulation/consensus",
-        "tests/simulation/test_simulation_seeds.py::test_seed_violates_no_invariant",
-        "tests/unit/node",
-    ],
-    is_offline=True,
+SCOPES["node-rest"] = _remaining(
+    "node/kvctl_node",
+    "causality consensus coordinator core membership replication ring storage topology",
 )
-SCOPES["client-rest"] = Scope(
-    _remaining("kvctl", "check client gateway transfer"), _CLIENT_TESTS, is_offline=True
-)
-
-_PROCESSES = "It starts processes or runs in them, and mutants do not reach a subprocess."
-_DECLARATIONS = "It mostly declares types, names and tables, which mypy and snapshots check."
-_PRESENTATION = "It lays out or words results, so most mutants would change only the wording."
-_SIMULATED = "It acts only on a simulated cluster, so a bug cannot lose a user's data."
-_PLUMBING = "It passes arguments on to code that is in a scope, or that runs in another process."
-EXCLUDED = {
-    _PROCESSES: (
-        *("node/kvctl_node/runtime", "node/kvctl_node/launcher.py", "node/kvctl_node/server.py"),
-        *("node/kvctl_node/__main__.py", "kvctl/__main__.py", "kvctl/deferred.py"),
-        *("kvctl/autoscaler", "kvctl/bench", "kvctl/cassandra", "kvctl/cluster", "kvctl/demos"),
-        *("kvctl/harness", "kvctl/processes", "kvctl/pytest_plugin", "kvctl/tcp_faults"),
-    ),
-    _DECLARATIONS: (
-        *("node/kvctl_node/__init__.py", "node/kvctl_node/_compat", "node/kvctl_node/errors.py"),
-        *("node/kvctl_node/ports", "node/kvctl_node/protocol"),
-        *("kvctl/__init__.py", "kvctl/_compat", "kvctl/engine", "kvctl/schemas"),
-    ),
-    _PRESENTATION: (
-        *("kvctl/analysis", "kvctl/dashboard", "kvctl/manual", "kvctl/metrics"),
-        *("kvctl/terminal", "kvctl/text"),
-    ),
-    _SIMULATED: ("kvctl/lab", "kvctl/sim", "kvctl/simtest"),
-    _PLUMBING: ("kvctl/api.py", "kvctl/cli"),
-    "It validates settings, and most mutants would only move an arbitrary limit.": (
-        "node/kvctl_node/config",
-    ),
-    "A mutant could turn a temporary path into that of a real cluster, and delete it.": (
-        "kvctl/paths",
-    ),
-    "Its requests are tested against real servers, in the `long` tier.": ("kvctl/stores",),
-}
-"""The packages and modules that are not mutated, by reason, except for their parts in a scope."""
+SCOPES["client-rest"] = _remaining("kvctl", "check client gateway transfer")

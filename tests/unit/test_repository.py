@@ -38,6 +38,4 @@ def test_a_mutant_leaves_no_file_in_the_working_or_home_directory(tmp_path, monk
 
 
 def test_the_mutation_scopes_name_files_that_exist() -> None:
-    for scope in SCOPES.values():
-        paths = [*scope.code, *(test.partition("::")[0] for test in scope.tests)]
-        assert [path for path in paths if not (ROOT / path).exists()] == []
+    assert [path for code in SCOPES.values() for path in code if not (ROOT / path).exists()] == []
