@@ -14,7 +14,6 @@ node logs each scaling decision, including blocked ones, as an event.
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 import time
@@ -27,6 +26,7 @@ from kvctl.autoscaler.policy import (
     OUT,
     STAY,
     AutoscalePolicy,
+    Blocker,
     Decision,
     NodeLoad,
     Sample,
@@ -51,8 +51,6 @@ SAMPLE_INTERVAL_S: Final = 5.0
 SAMPLE_INTERVAL_S_MIN: Final = 0.5
 """The shortest interval at any `autoscale.speedup`, because sampling puts load on the nodes."""
 RESTART_DELAY_S: Final = 1.0
-_MEASUREMENT: Final = re.compile(r"(?<![\w-])\d+")
-"""A number that is not part of a node's name. It may change with every sample."""
 
 
 def run_autoscaler(role: str, cluster: BuiltinEngine) -> None:
@@ -157,7 +155,9 @@ class Worker:
                 self._set_added(added_before)  # The name may now belong to a user's node.
             self._save_decision(
                 decision._replace(
-                    action=STAY, blocked=(error.message,), next_step="retry after the cooldown"
+                    action=STAY,
+                    blocked=(Blocker(error.message),),
+                    next_step="retry after the cooldown",
                 )
             )
             return
@@ -169,7 +169,7 @@ class Worker:
         A decision to change the cluster is always reported. A blocked decision is reported only if
         the reasons that block it have changed since the previous decision.
         """
-        reasons = tuple(_MEASUREMENT.sub("", reason) for reason in decision.blocked)
+        reasons = tuple(blocker.cause for blocker in decision.blocked)
         if decision.action == STAY and reasons == self._reported_reasons:
             return
         self._reported_reasons = reasons
@@ -180,7 +180,7 @@ class Worker:
             load=round(decision.load, 3),
             servers=node_count,
             why=decision.why,
-            blocked=decision.blocked,
+            blocked=tuple(map(str, decision.blocked)),
             dry_run=self._settings.dry_run,
         )
         for name in nodes.names:
@@ -196,7 +196,7 @@ class Worker:
             at_ms=time.time_ns() // 1_000_000,
             load=round(decision.load, 3),
             why=decision.why,
-            blocked=decision.blocked,
+            blocked=tuple(map(str, decision.blocked)),
             next_step=decision.next_step,
             is_held_by_cpu=decision.is_held_by_cpu,
         )

@@ -60,6 +60,17 @@ class NodeLoad(NamedTuple):
     disk_bytes: int = 0
 
 
+class Blocker(NamedTuple):
+    """A reason not to change the cluster."""
+
+    cause: str
+    measurement: str = ""
+    """A detail that can change with every sample while the cause stays the same."""
+
+    def __str__(self) -> str:
+        return f"{self.cause} ({self.measurement})" if self.measurement else self.cause
+
+
 class Sample(NamedTuple):
     """The cluster's load and condition at one point in time."""
 
@@ -70,8 +81,8 @@ class Sample(NamedTuple):
     """The node that the autoscaler added most recently and would remove next, or "" if none."""
     rebalancing: bool = False
     """Whether membership is changing, or nodes still hold records for ranges they do not own."""
-    obstacles: tuple[str, ...] = ()
-    """Human-readable reasons that the cluster must not be scaled at the moment."""
+    obstacles: tuple[Blocker, ...] = ()
+    """The reasons that the cluster must not be scaled at the moment."""
     is_host_busy: bool = False
     """Whether the host's CPU usage is one of the obstacles."""
 
@@ -84,7 +95,7 @@ class Decision(NamedTuple):
     load: float
     """The smoothed load, where 1 is full capacity."""
     why: str
-    blocked: tuple[str, ...] = ()
+    blocked: tuple[Blocker, ...] = ()
     """The reasons that a change is not made although the load calls for it."""
     next_step: str = ""
     """What the policy does now, or will do if the load stays where it is."""
@@ -157,7 +168,7 @@ class AutoscalePolicy:
         self._update_backoff(action, sample.at_s)
         return Decision(action, self._load, why, next_step=f"{_describe(action, sample)} now")
 
-    def _stay(self, sample: Sample, why: str, blocked: tuple[str, ...] = ()) -> Decision:
+    def _stay(self, sample: Sample, why: str, blocked: tuple[Blocker, ...] = ()) -> Decision:
         """Return the decision to keep the current nodes for now."""
         is_high, is_low = self._load > self._config.high / 100, self._load < self._config.low / 100
         would_change = (is_high or is_low) and not self._size_blockers(
@@ -235,32 +246,33 @@ class AutoscalePolicy:
             )
         return STAY, f"load is {percent}"
 
-    def _size_blockers(self, action: str, sample: Sample) -> tuple[str, ...]:
+    def _size_blockers(self, action: str, sample: Sample) -> tuple[Blocker, ...]:
         count, config = len(sample.nodes), self._config
         if action == OUT:
-            why = f"the cluster is at its maximum size ({pluralize(count, 'node')})"
-            return (why,) if count >= config.max else ()
+            why = "the cluster is at its maximum size"
+            return (Blocker(why, pluralize(count, "node")),) if count >= config.max else ()
         if count <= config.min:
-            return (f"the cluster is at its minimum size ({pluralize(count, 'node')})",)
+            return (Blocker("the cluster is at its minimum size", pluralize(count, "node")),)
         if not sample.removable:
-            return ("the autoscaler only removes nodes that it added, and there are none",)
+            return (Blocker("the autoscaler only removes nodes that it added, and there are none"),)
         total = sum(node.capacity for node in sample.nodes)
         removed = sum(node.capacity for node in sample.nodes if node.name == sample.removable)
         after = self._load * total / (total - removed)
         if after >= LOAD_AFTER_SCALE_IN_MAX:
-            return (f"removing {sample.removable} would raise the load too much (to {after:.0%})",)
+            why = f"removing {sample.removable} would raise the load too much"
+            return (Blocker(why, f"to {after:.0%}"),)
         return ()
 
-    def _cooldown_blockers(self, sample: Sample) -> tuple[str, ...]:
+    def _cooldown_blockers(self, sample: Sample) -> tuple[Blocker, ...]:
         if self._last_change_s is None:
             return ()
         left_s = self._last_change_s + self._cooldown_s - sample.at_s
         why = "the cooldown after the last change has not ended"
-        return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()
+        return (Blocker(why, f"{left_s:.0f} s left"),) if left_s > 0 else ()
 
-    def _backoff_blockers(self, action: str) -> tuple[str, ...]:
+    def _backoff_blockers(self, action: str) -> tuple[Blocker, ...]:
         if action == OUT or self._removed_s is not None:
             return ()
         left_s = (self._windows_in - self._low_windows) * self._window_s
         why = "scale-in is delayed because a node had to be added soon after the last removal"
-        return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()
+        return (Blocker(why, f"{left_s:.0f} s left"),) if left_s > 0 else ()

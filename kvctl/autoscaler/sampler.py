@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.autoscaler.policy import NodeLoad, Sample
+from kvctl.autoscaler.policy import Blocker, NodeLoad, Sample
 from kvctl.cluster.membership.progress import newest_response
 from kvctl.engine.reports import UP, ClusterStatus
 from kvctl_node.config import AutoscaleConfig
@@ -59,7 +59,7 @@ class Sampler:
             rebalancing=any(
                 response.pending or not response.clean for response in changes.values()
             ),
-            obstacles=(*_obstacles(status, changes), *cpu_obstacles),
+            obstacles=(*map(Blocker, _obstacles(status, changes)), *cpu_obstacles),
             is_host_busy=bool(cpu_obstacles),
         )
 
@@ -100,11 +100,12 @@ def _obstacles(status: ClusterStatus, changes: Mapping[str, ChangesAnswer]) -> I
         yield "at least half of the nodes are not responding"
 
 
-def _cpu_obstacles(host_cpu_max: int) -> tuple[str, ...]:
+def _cpu_obstacles(host_cpu_max: int) -> tuple[Blocker, ...]:
     busy = _busy_percent()
     has_limit = host_cpu_max > 0
     if has_limit and busy >= host_cpu_max:  # A new node would only compete for the same CPUs.
-        return (f"host CPU usage is too high ({busy:.0f}%, autoscale.host_cpu_max={host_cpu_max})",)
+        usage = f"{busy:.0f}%, autoscale.host_cpu_max={host_cpu_max}"
+        return (Blocker("host CPU usage is too high", usage),)
     return ()
 
 

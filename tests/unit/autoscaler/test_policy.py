@@ -17,6 +17,7 @@ from kvctl.autoscaler.policy import (
     OUT,
     STAY,
     AutoscalePolicy,
+    Blocker,
     Decision,
     NodeLoad,
     Sample,
@@ -52,7 +53,13 @@ class Simulation:
         nodes = tuple(NodeLoad(name, 1.0, ops_per_s=1000 * share) for name in self.names)
         added = [name for name in self.names if name > "n3"]
         is_rebalancing = self.now_s < self._rebalance_ends_s
-        return Sample(self.now_s, nodes, added[-1] if added else "", is_rebalancing, obstacles)
+        return Sample(
+            self.now_s,
+            nodes,
+            added[-1] if added else "",
+            is_rebalancing,
+            tuple(map(Blocker, obstacles)),
+        )
 
     def run(self, seconds: float, *obstacles: str) -> None:
         ends_s = self.now_s + seconds
@@ -169,7 +176,7 @@ def test_scale_in_backoff_resets_after_a_lasting_removal() -> None:
     frequent, rare = square_wave(720), square_wave(9000, 0.2)
     simulation = Simulation(lambda at_s: (frequent if at_s < 9000 else rare)(at_s))
     simulation.run(11200)
-    assert "added soon after the last removal" in simulation.decisions[-1].blocked[0]
+    assert "added soon after the last removal" in simulation.decisions[-1].blocked[0].cause
     simulation.run(24800)
     removed_s = [
         at_s
@@ -205,7 +212,7 @@ def test_obstacle_delays_scaling_and_is_reported() -> None:
     simulation = Simulation(lambda _: 3.0)
     simulation.run(300, "n2 is down")
     assert simulation.changes == []
-    assert simulation.decisions[-1].blocked == ("n2 is down",)
+    assert simulation.decisions[-1].blocked == (Blocker("n2 is down"),)
     assert "above 80%" in simulation.decisions[-1].why
     simulation.run(5)
     assert simulation.changes == [(OUT, 4)]
@@ -215,12 +222,12 @@ def test_size_limits_hold_and_only_autoscaled_nodes_are_removed() -> None:
     full = Simulation(lambda _: 50.0)
     full.run(3600)
     assert full.changes == [(OUT, 4), (OUT, 5)]
-    assert "maximum size" in full.decisions[-1].blocked[0]
+    assert "maximum size" in full.decisions[-1].blocked[0].cause
     idle = Simulation(lambda _: 0.01)
     idle.names = ["a", "b", "c", "d"]
     idle.run(3600)
     assert idle.changes == []
-    assert "only removes nodes that it added" in idle.decisions[-1].blocked[0]
+    assert "only removes nodes that it added" in idle.decisions[-1].blocked[0].cause
 
 
 def test_node_is_removed_only_after_five_minutes_of_low_load() -> None:
@@ -238,7 +245,9 @@ def test_large_node_is_kept_if_removal_would_overload_the_rest() -> None:
     nodes = tuple(NodeLoad(name, size, 350 * size) for name, size in sizes.items())
     decisions = [policy.decide(Sample(5.0 * number, nodes, "n4")) for number in range(100)]
     assert {decision.action for decision in decisions} == {STAY}
-    assert decisions[-1].blocked == ("removing n4 would raise the load too much (to 93%)",)
+    assert decisions[-1].blocked == (
+        Blocker("removing n4 would raise the load too much", "to 93%"),
+    )
 
 
 def test_load_is_the_scarcest_resource_weighted_by_capacity() -> None:

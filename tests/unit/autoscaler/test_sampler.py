@@ -9,7 +9,7 @@ import pytest
 
 from kvctl.autoscaler import sampler as module
 from kvctl.autoscaler.daemon import busiest_dc
-from kvctl.autoscaler.policy import NodeLoad
+from kvctl.autoscaler.policy import Blocker, NodeLoad
 from kvctl.autoscaler.sampler import Sampler
 from kvctl.engine.reports import ClusterStatus
 from kvctl_node.config import AutoscaleConfig, ClusterConfig, NodeSpec, QuorumConfig
@@ -64,13 +64,13 @@ def test_polls_by_a_dashboard_are_not_load() -> None:
     ],
 )
 def test_unhealthy_node_is_reported_as_an_obstacle(of_n2: dict[str, Any], obstacle: str) -> None:
-    assert Sampler().take(status(0, 0.0, **of_n2), QUIET, (), 1.0).obstacles == (obstacle,)
+    assert Sampler().take(status(0, 0.0, **of_n2), QUIET, (), 1.0).obstacles == (Blocker(obstacle),)
 
 
 def test_busy_host_and_unresponsive_nodes_are_obstacles(processors: dict[str, float]) -> None:
     processors["idle"] = 3.0
     sample = Sampler().take(status(0, 0.0), {"n1": changes_response("n1")}, (), 1.0)
-    assert sample.obstacles == (
+    assert tuple(map(str, sample.obstacles)) == (
         "at least half of the nodes are not responding",
         "host CPU usage is too high (97%, autoscale.host_cpu_max=90)",
     )

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.autoscaler.daemon import Worker
-from kvctl.autoscaler.policy import OUT, STAY, Decision, Sample
+from kvctl.autoscaler.policy import OUT, STAY, Blocker, Decision, Sample
 from kvctl.cluster.membership.manager import NotStartedError
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
 from kvctl.errors import NameTakenError, PortTakenError, WaitTimeoutError
@@ -46,19 +46,11 @@ def test_a_failed_scale_out_claims_the_node_only_if_it_may_still_join(
     assert (state.added, state.blocked) == (added, ("a test",))
 
 
-@pytest.mark.ci
-def test_a_blocked_decision_is_logged_again_only_after_its_reasons_change(engine: Mock) -> None:
+def test_a_blocked_decision_is_logged_again_only_after_its_causes_change(engine: Mock) -> None:
     worker, nodes = Worker(engine), Mock(names=CONFIG.names)
-    for blocked in (("CPU (91%)",), ("CPU (97%)",), (), ("CPU (93%)",), ("n2 is paused",)):
+    cpu = [(Blocker("CPU", usage),) for usage in ("91%", "97%", "93%")]
+    down = [(Blocker(f"db-{number} is down"),) for number in (1, 2)]
+    for blocked in (cpu[0], cpu[1], (), cpu[2], *down):
         worker._report(nodes, Decision(STAY, 0.9, "busy", blocked), len(CONFIG.nodes))
     logged = [call.args[0]["n1"].blocked for call in nodes.query.call_args_list]
-    assert logged == [("CPU (91%)",), ("CPU (93%)",), ("n2 is paused",)]
-
-
-@pytest.mark.ci
-def test_another_node_is_a_new_reason_but_another_measurement_is_not(engine: Mock) -> None:
-    worker, nodes = Worker(engine), Mock(names=CONFIG.names)
-    for reason in ("12 s left", "7 s left", "db-1 is down", "db-2 is down"):
-        worker._report(nodes, Decision(STAY, 0.9, "busy", (reason,)), len(CONFIG.nodes))
-    logged = [call.args[0]["n1"].blocked for call in nodes.query.call_args_list]
-    assert logged == [("12 s left",), ("db-1 is down",), ("db-2 is down",)]
+    assert logged == [("CPU (91%)",), ("CPU (93%)",), ("db-1 is down",), ("db-2 is down",)]
