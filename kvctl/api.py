@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Self
 
 from kvctl.client import KeyValueClient
 from kvctl.client.arguments import as_bytes, check_key
-from kvctl.client.client import set_allow_stale
 from kvctl.cluster.argument_types import check_argument_types, check_client_options
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.faults.affected_nodes import AffectedNodes
@@ -75,6 +74,7 @@ RECENT_REQUESTS_MAX = 40
 _RECENT_CLIENTS = 40
 """The number of recent clients that a cluster keeps for failure reports, even once they close."""
 _REQUEST_TIMEOUT_S = 5.0
+_CLIENT_DEFAULTS: dict[str, Any] = {"timeout_s": _REQUEST_TIMEOUT_S, "allow_stale": None}
 
 
 @check_argument_types(except_in=["set_quorum"])
@@ -331,21 +331,17 @@ class Cluster:
         The client is closed by `remove` or at the end of the cluster's `with` block.
         """
         check_client_options(f"{type(self).__name__}.client", options)
-        allow_stale = options.pop("allow_stale", None)
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
-            client = engine.connect(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
+            client = engine.connect(**_CLIENT_DEFAULTS | options)
         self._track(client)
-        set_allow_stale(client, allow_stale)
         return client
 
     def async_client(self, **options: Any) -> AsyncClient:
         """Create a client as `client` does, but with `kvctl.connect_async`."""
         check_client_options(f"{type(self).__name__}.async_client", options)
-        allow_stale = options.pop("allow_stale", None)
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
-            client = engine.connect_async(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
+            client = engine.connect_async(**_CLIENT_DEFAULTS | options)
         self._track(client)
-        set_allow_stale(client, allow_stale)
         return client
 
     @property

@@ -172,8 +172,16 @@ class CassandraEngine(Engine):
     # ------------------------------------------------------------------ data
 
     def connect(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> CassandraClient:
+        from kvctl.client.operations import reject_allow_stale
+
+        reject_allow_stale(allow_stale)
         # Connect as an application does, so that faults on client links apply.
         url = self.url._replace(direct_host="")
         level = url.parameter("level") if level is None else level
@@ -185,13 +193,20 @@ class CassandraEngine(Engine):
         )
 
     def connect_async(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> AsyncClient:
         from kvctl.cassandra.async_client import AsyncCassandraClient
         from kvctl.client.arguments import check_timeout
+        from kvctl.client.operations import reject_allow_stale
         from kvctl.stores.cassandra.levels import named_level
 
         check_timeout(timeout_s)
+        reject_allow_stale(allow_stale)
         if level is not None:
             named_level(level)
         engine = self._pinned()

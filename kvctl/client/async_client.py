@@ -14,7 +14,7 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 from kvctl.client.async_loop import AsyncRequestLoop
 from kvctl.client.async_scans import AsyncScan
-from kvctl.client.client import DEFAULT_TIMEOUT_S, BaseClient, Client, set_allow_stale
+from kvctl.client.client import DEFAULT_TIMEOUT_S, BaseClient, Client
 from kvctl.client.contract import KeyValueClient
 from kvctl.client.observing import needs_ordinary_read
 from kvctl.client.operations import AnyOptions, MethodT, Operation
@@ -50,9 +50,8 @@ def connect_async(
     if (create := simulated_connect_async.get()) is None:
         directory, config = open_cluster(cluster, home)
         create = partial(AsyncClient, config, directory.keys)
-    client = create(timeout_s=timeout_s, dc=dc, level=level)
+    client = create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
     client.remember(remember)
-    set_allow_stale(client, allow_stale)
     return client
 
 

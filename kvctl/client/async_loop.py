@@ -56,9 +56,14 @@ class AsyncRequestLoop(RequestLoop):
     extra_fds_per_node = 2
 
     def __init__(
-        self, config: ClusterConfig, environment: Environment, *, dc: str | None = None
+        self,
+        config: ClusterConfig,
+        environment: Environment,
+        *,
+        dc: str | None = None,
+        allow_stale: bool | None = None,
     ) -> None:
-        super().__init__(config, environment, dc=dc)
+        super().__init__(config, environment, dc=dc, allow_stale=allow_stale)
         self._has_refreshed = False
         self._reset_attachment()
 

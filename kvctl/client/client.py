@@ -23,11 +23,18 @@ from kvctl.client.arguments import as_bytes, check_count
 from kvctl.client.contract import KeyValueClient
 from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import register_for_fork
-from kvctl.client.operations import AnyOptions, Operation, check_allow_stale, wrong_type_error
+from kvctl.client.operations import (
+    AnyOptions,
+    Operation,
+    check_allow_stale,
+    reject_allow_stale,
+    wrong_type_error,
+)
 from kvctl.client.request import Pending, PendingPage
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult
+from kvctl.client.stale_reads import StaleReader
 from kvctl.client.thread_slot import ThreadSlot
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
@@ -56,7 +63,7 @@ Options = ParamSpec("Options")
 PendingT = TypeVar("PendingT", bound=Pending)
 
 simulated_connect: ThreadSlot[Callable[..., Client]] = ThreadSlot()
-"""Inside `kvctl.simulate`, the factory to which `connect` passes `timeout_s`, `dc` and `level`."""
+"""Inside `kvctl.simulate`, the factory to which `connect` passes the client's options."""
 
 
 def connect(
@@ -100,9 +107,8 @@ def connect(
     if (create := simulated_connect.get()) is None:
         directory, config = open_cluster(cluster, home)
         create = partial(Client, config, directory.keys)
-    client = create(timeout_s=timeout_s, dc=dc, level=level)
+    client = create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
     client.remember(remember)
-    set_allow_stale(client, allow_stale)
     return client
 
 
@@ -112,6 +118,8 @@ class BaseClient:
     _loop_class = RequestLoop
     _is_exempt = False
     """Whether faults on client links spare this client."""
+    _stale_reader: StaleReader | None = None
+    """None in the subclass for Cassandra, which has no request loop."""
 
     def __init__(
         self,
@@ -121,10 +129,11 @@ class BaseClient:
         timeout_s: float = DEFAULT_TIMEOUT_S,
         dc: str | None = None,
         level: str | None = None,
+        allow_stale: bool | None = None,
     ) -> None:
         """Create a client from a loaded configuration. Most programs call `connect` instead.
 
-        `timeout_s`, `dc` and `level` are as in `connect`.
+        The options are as in `connect`.
 
         Args:
             keys_dir: The directory that holds `client.key` and the nodes' public keys. The
@@ -135,13 +144,15 @@ class BaseClient:
             `InvalidRequestError`: An argument is invalid.
             `OpenFilesError`: The limit on open files is too low for another connection.
         """
+        check_allow_stale(allow_stale)
         self.cluster = config.name
         """The cluster's name."""
         self._config = config
         environment = (
             keys_dir if isinstance(keys_dir, Environment) else self._system_environment(keys_dir)
         )
-        self._loop = self._loop_class(config, environment, dc=dc)
+        self._loop = self._loop_class(config, environment, dc=dc, allow_stale=allow_stale)
+        self._stale_reader = self._loop.stale_reader
         self._builder = RequestBuilder(config, self._loop, timeout_s, level)
         self._request_count = 0
         register_for_fork(self)
@@ -314,19 +325,23 @@ def watch_failovers(client: KeyValueClient, on_failover: Callable[[str, str], No
         client._loop.router.on_failover = on_failover
 
 
-def _request_loop_of(client: object) -> RequestLoop | None:
-    """Return a built-in client's loop. Cassandra's asyncio client is a `BaseClient` without one."""
-    loop = getattr(client, "_loop", None)
-    return loop if isinstance(loop, RequestLoop) else None
+def _stale_reader_of(client: object) -> StaleReader | None:
+    return client._stale_reader if isinstance(client, BaseClient) else None
 
 
 def set_allow_stale(client: object, allow_stale: bool | None) -> None:
-    """Set a client's default for `allow_stale`, which only the built-in engine can turn on."""
-    check_allow_stale(allow_stale)
-    if loop := _request_loop_of(client):
-        loop.allow_stale = allow_stale
-    elif allow_stale:
-        raise InvalidRequestError("only the built-in engine supports `allow_stale`")
+    """Change the `allow_stale` option with which a client was created."""
+    if (reader := _stale_reader_of(client)) is None:
+        reject_allow_stale(allow_stale)
+    else:
+        check_allow_stale(allow_stale)
+        reader.allow_stale = allow_stale
+
+
+def name_stale_option(client: object, option: str) -> None:
+    """Make a client's hints recommend `option`, such as a flag, instead of the Python option."""
+    if reader := _stale_reader_of(client):
+        reader.option = option
 
 
 @contextmanager
@@ -336,8 +351,8 @@ def stale_reads_default(client: object, allow_stale: bool | None) -> Iterator[No
     The clients that kvctl creates for itself never read stale values, because most commands act on
     what they read. A command that only displays a value passes None, to follow the cluster.
     """
-    loop = _request_loop_of(client)
-    before = loop.allow_stale if loop else None
+    reader = _stale_reader_of(client)
+    before = reader.allow_stale if reader else None
     set_allow_stale(client, allow_stale)
     try:
         yield

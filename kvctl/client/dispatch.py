@@ -32,6 +32,7 @@ from kvctl.client.read_window import ReadWindow
 from kvctl.client.request import Driver, Pending, PendingRead
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
 from kvctl.client.slow_nodes import SlowNodeDetector
+from kvctl.client.stale_reads import StaleReader
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl.client.write_fences import WriteFences
 from kvctl_node.config import ClusterConfig
@@ -51,6 +52,7 @@ class Dispatcher:
 
     refresher: TopologyRefresher
     """Keeps the topology and connections current for a long-lived client."""
+    stale_reader: StaleReader
     _detector: SlowNodeDetector
 
     def __init__(
@@ -141,7 +143,7 @@ class Dispatcher:
             pending.awaits_restart = self.router.has_stopping_node(pending)
         worth_waiting = pending.writes and (pending.unanswered_by or pending.awaits_restart)
         if not worth_waiting or pending.refusal is not None:
-            self._fail(pending, self._unanswered_error(pending, sent=False), now)
+            self._give_up(pending, self._unanswered_error(pending, sent=False), now)
 
     def _unanswered_error(self, pending: Pending, *, sent: bool) -> StoreError:
         """Return the error for a request without a response."""
@@ -237,6 +239,11 @@ class Dispatcher:
             self._reads.release(pending)
         if pending.on_settled is not None or pending.on_done is not None:
             self._completed.append(pending)
+
+    def _give_up(self, pending: Pending, error: StoreError, now: float) -> None:
+        """End the attempts of a request, which fails unless a stale read can still answer it."""
+        if not self.stale_reader.take_over(pending, error, now):
+            self._fail(pending, error, now)
 
     def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
         pending.error = error

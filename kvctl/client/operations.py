@@ -135,6 +135,13 @@ def check_allow_stale(allow_stale: object) -> None:
         raise wrong_type_error(allow_stale, "`allow_stale` must be True, False or None")
 
 
+def reject_allow_stale(allow_stale: object) -> None:
+    """Raise `InvalidRequestError` unless the option is off, as any other engine requires."""
+    check_allow_stale(allow_stale)
+    if allow_stale:
+        raise InvalidRequestError("only the built-in engine supports `allow_stale`")
+
+
 def _check_write(options: AnyOptions) -> None:
     if options.get("context") is not None and options.get("blind"):
         raise InvalidRequestError(

@@ -153,7 +153,7 @@ class ReplyHandler(Dispatcher):
                 pending.avoided = (*pending.avoided, pending.node)
                 self._assign(pending, now)
                 return
-        self._fail(pending, rejection_error(pending, failed), now)
+        self._give_up(pending, rejection_error(pending, failed), now)
 
     def _on_redirect(self, pending: Pending, now: float) -> None:
         """Send a request that a slow node did not execute to the next best node."""

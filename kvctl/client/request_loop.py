@@ -14,9 +14,9 @@ Each `turn` has these steps:
 Nothing happens between turns: the loop runs only while the caller waits for a request or submits to
 a full batch. The loop belongs to one thread, and reconnects in a forked child.
 
-`replies` implements steps 3 and 4, and `hedging` and `timeouts` step 5. `stale_reads` takes over
-the gets that fail. They all build on `dispatch`, which states the rules for retries, and are base
-classes of the loop, so a request passes through no extra call.
+`replies` implements steps 3 and 4, and `hedging` and `timeouts` step 5. They all build on
+`dispatch`, which states the rules for retries, and are base classes of the loop, so a request
+passes through no extra call.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 SWEEP_INTERVAL_S = 0.05
 
 
-class RequestLoop(ReadHedger, StaleReader, TimeoutHandler):
+class RequestLoop(ReadHedger, TimeoutHandler):
     """The loop that routes, retries and completes one client's in-flight requests."""
 
     extra_fds_per_node = 0
@@ -52,7 +52,12 @@ class RequestLoop(ReadHedger, StaleReader, TimeoutHandler):
     """The `bytes_max` of gets outside a batch, or 0 if the loop sends those one at a time."""
 
     def __init__(
-        self, config: ClusterConfig, environment: Environment, *, dc: str | None = None
+        self,
+        config: ClusterConfig,
+        environment: Environment,
+        *,
+        dc: str | None = None,
+        allow_stale: bool | None = None,
     ) -> None:
         """`dc` is the client's data center. Raises `InvalidRequestError` if it is unknown."""
         super().__init__(config, environment, dc=dc)
@@ -65,7 +70,7 @@ class RequestLoop(ReadHedger, StaleReader, TimeoutHandler):
         self.refresher = TopologyRefresher(self, self._transport.seed_nodes)
         self._detector = SlowNodeDetector(self, config)
         self._hedges = {}
-        self._config, self._stale_reads = config, {}
+        self.stale_reader = StaleReader(self, self._finish, config, allow_stale)
         for spec in config.nodes:
             self.add_connection(spec.name, spec.client_endpoint)
 
@@ -103,7 +108,7 @@ class RequestLoop(ReadHedger, StaleReader, TimeoutHandler):
     def fail_unsent(self, pending: Pending, error: StoreError) -> None:
         """Complete an unsubmitted request with `error`, running its callbacks as usual."""
         self._in_flight[pending.request.id] = pending
-        self._fail_finally(pending, error)
+        self._fail(pending, error, self.monotonic())
 
     def wait(self, pending: Pending) -> None:
         """Run turns until `pending` is done. Do not call this from a callback.
@@ -168,14 +173,14 @@ class RequestLoop(ReadHedger, StaleReader, TimeoutHandler):
         self._group.reset_after_fork()
         self._running_thread = 0
         self._fences = WriteFences()
-        self._stale_reads.clear()
+        self.stale_reader.active.clear()
         for name, connection in list(self.router.connections.items()):
             self.add_connection(name, connection.endpoint)
         self.router.to_connect.clear()
         self.router.invalidate_health_cache()
         reason = "the request was sent before a fork, so the parent process receives the response"
         for pending in list(self._in_flight.values()):
-            self._fail_finally(pending, lost_response_error(pending, reason))
+            self._fail(pending, lost_response_error(pending, reason), self.monotonic())
 
     def abandon(self, batch_callback: Callable[[Pending], None]) -> None:
         """Fail the requests of the batch that owns `batch_callback`, and ignore their responses."""
@@ -243,15 +248,15 @@ class RequestLoop(ReadHedger, StaleReader, TimeoutHandler):
         if now >= self._sweep_at:
             self._detector.on_sweep(self._in_flight, now, int((now + self.clock.ahead_s) * 1000))
             self._hedge_reads(now)
-            self._prepare_stale_reads(now)
+            self.stale_reader.on_sweep(self._in_flight.values(), self._reads.waiting, now)
             self._sweep(now)
             self._sweep_at = now + SWEEP_INTERVAL_S
         if self._reads.waiting:
             self._admit_reads(now)
         if self._completed:
             self._run_callbacks()
-        if self._stale_reads:  # They wait for the topology, which a callback applies.
-            self._advance_stale_reads(now)
+        if self.stale_reader.active:  # They wait for the topology, which a callback applies.
+            self.stale_reader.advance(now)
             self._run_callbacks()
 
     def _open_requested_connections(self) -> None:

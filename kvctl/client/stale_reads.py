@@ -15,16 +15,19 @@ that can reach a quorum within its timeout always does.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Container, Iterable
 from functools import reduce
 from math import inf
+from typing import Protocol
 
 import msgspec
 
-from kvctl.client.replies import ReplyHandler
+from kvctl.client.clock import ClientClock
+from kvctl.client.environment import Environment
 from kvctl.client.request import Pending, PendingGet, PendingRead
 from kvctl.client.results import GetResult
+from kvctl.client.routing import Router
+from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, encode_object, merge_objects
 from kvctl_node.config import ClusterConfig, QuorumMode
 from kvctl_node.config.sections import permits_stale_read
@@ -36,21 +39,7 @@ LEAD_SHARE = 0.2
 STRAGGLER_WAIT_S = 0.25
 """How long a failed get waits for the remaining primaries once one of them has responded."""
 
-_PYTHON_OPTION = "`allow_stale=True`"
-_STALE_HINT = (
-    f"use {_PYTHON_OPTION} to accept a reachable replica's value, which may be outdated or deleted"
-)
 _NO_VALUE = "; a stale read found no value on a reachable primary replica"
-
-
-@contextmanager
-def naming_stale_option(option: str) -> Iterator[None]:
-    """Make the hint of an error in the block name `option` instead of the Python option."""
-    try:
-        yield
-    except UnavailableError as error:
-        error.hint = error.hint.replace(_PYTHON_OPTION, option)
-        raise
 
 
 def describe_staleness(result: GetResult) -> str:
@@ -82,49 +71,105 @@ class _StaleRead(msgspec.Struct):
         return all(read.done for read in reads) or now >= responded_at + STRAGGLER_WAIT_S
 
 
-class StaleReader(ReplyHandler):
-    """The part of `RequestLoop` that falls back on stale reads."""
+class StaleReadLoop(Protocol):
+    """The part of the request loop that `StaleReader` uses."""
 
-    allow_stale: bool | None = None
-    """The default for gets, or None to follow the cluster's setting."""
-    _config: ClusterConfig
-    """The configuration that the client was created with."""
-    _stale_reads: dict[PendingGet, _StaleRead]
+    clock: ClientClock
+    environment: Environment
+    refresher: TopologyRefresher
+    router: Router
 
-    def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
-        """Fail a request, unless it is a get that has a last resort."""
-        if type(pending) is PendingGet and type(error) is UnavailableError:
-            stale = self._stale_reads.get(pending)
-            if stale is None and self._may_be_stale(pending):
-                stale = self._begin_stale_read(pending, now)
-            if stale is not None:
-                stale.error = stale.error or error
-                pending.node, pending.retry_at = None, inf
-                if now >= pending.deadline:
-                    self._conclude(pending, stale, now)
-                return
-            if pending.has_stale_value and self._stale_choice(pending) is None:
-                self._suggest_stale_read(pending, error)
-        super()._fail(pending, error, now)
+    def send_read(self, request: ClientGet, node: str, now: float) -> PendingRead: ...
 
-    def _fail_finally(self, pending: Pending, error: StoreError) -> None:
-        """Fail a request for a reason that has nothing to do with its quorum."""
-        super()._fail(pending, error, self.monotonic())
+    def discard(self, reads: Iterable[PendingRead]) -> None: ...
 
-    def _suggest_stale_read(self, get: PendingGet, error: StoreError) -> None:
-        if self._is_eligible(get):
-            error.hint = f"{error.hint}, or {_STALE_HINT}" if error.hint else _STALE_HINT
 
-    def _stale_choice(self, get: PendingGet) -> bool | None:
+class StaleReader:
+    """Takes over the gets of one client that have no read quorum, and completes them."""
+
+    def __init__(
+        self,
+        loop: StaleReadLoop,
+        finish: Callable[[Pending, float], None],
+        config: ClusterConfig,
+        allow_stale: bool | None,
+    ) -> None:
+        """`finish` completes a request once its `reply` or `error` is set."""
+        self._loop, self._finish, self._config = loop, finish, config
+        self.allow_stale = allow_stale
+        """The default for gets, or None to follow the cluster's setting."""
+        self.option = "`allow_stale=True`"
+        """The way in which the user turns on stale reads, which a hint recommends."""
+        self.active: dict[PendingGet, _StaleRead] = {}
+        """The gets whose last resort has begun."""
+
+    def take_over(self, pending: Pending, error: StoreError, now: float) -> bool:
+        """Adopt a request that is about to fail. Return False if it has no last resort.
+
+        If a stale read would have helped, but was not asked for, `error` gets a hint.
+        """
+        if type(pending) is not PendingGet or type(error) is not UnavailableError:
+            return False
+        stale = self.active.get(pending)
+        if stale is None:
+            if not self._may_be_stale(pending):
+                self._suggest_option(pending, error)
+                return False
+            stale = self._begin(pending, now)
+        stale.error = stale.error or error
+        pending.node, pending.retry_at = None, inf
+        if now >= pending.deadline:
+            self._conclude(pending, stale, now)
+        return True
+
+    def on_sweep(self, in_flight: Iterable[Pending], held: Container[Pending], now: float) -> None:
+        """Begin the last resort of the gets that are about to time out, unless they are `held`."""
+        expiring = [
+            get
+            for get in in_flight
+            if type(get) is PendingGet
+            and get.deadline - now <= LEAD_SHARE * (get.deadline - get.started_at)
+            and get not in self.active
+            and get not in held
+        ]
+        for get in filter(self._may_be_stale, expiring):
+            self._begin(get, now)
+
+    def advance(self, now: float) -> None:
+        """Ask the primaries once they are known, and complete the gets that have their answer."""
+        for get, stale in list(self.active.items()):
+            if not get.done and not stale.reads:
+                described = self._loop.refresher.last_request
+                if not self._knows_topology and described is not None and not described.done:
+                    continue
+                self._ask_primaries(get, stale, now)
+            if not get.done and stale.error is not None and stale.is_complete(now):
+                self._conclude(get, stale, now)
+            if get.done:
+                self._loop.discard(self.active.pop(get).reads.values())
+
+    @property
+    def _knows_topology(self) -> bool:
+        return self._loop.router.topology is not None and self._loop.refresher.is_current
+
+    def _suggest_option(self, get: PendingGet, error: StoreError) -> None:
+        if get.has_stale_value and self._choice(get) is None and self._is_eligible(get):
+            advice = (
+                f"use {self.option} to accept a reachable replica's value, "
+                "which may be outdated or deleted"
+            )
+            error.hint = f"{error.hint}, or {advice}" if error.hint else advice
+
+    def _choice(self, get: PendingGet) -> bool | None:
         """Return the choice of the get or its client, or None if the cluster's setting applies."""
         return self.allow_stale if get.allow_stale is None else get.allow_stale
 
     def _current_config(self) -> ClusterConfig:
-        config = self._transport.current_config()
-        return config if config and config.cluster_id == self.cluster_id else self._config
+        config = self._loop.environment.transport.current_config()
+        return config if config and config.cluster_id == self._config.cluster_id else self._config
 
     def _may_be_stale(self, get: PendingGet) -> bool:
-        choice = self._stale_choice(get)
+        choice = self._choice(get)
         is_allowed = self._current_config().allow_stale if choice is None else choice
         return is_allowed and self._is_eligible(get)
 
@@ -135,61 +180,34 @@ class StaleReader(ReplyHandler):
         if not get.is_movable or request.lists or request.repair == RepairMode.BLOCKING:
             return False
         # The file has a change first, and only the nodes have one from `Client.set_quorum`.
-        config, topology = self._current_config(), self.router.topology
+        config, topology = self._current_config(), self._loop.router.topology
         quorums = [config.quorum] if topology is None else [config.quorum, topology.quorum]
         return all(
             permits_stale_read(quorum, config.level, request.r, request.mode) for quorum in quorums
         )
 
-    def _begin_stale_read(self, get: PendingGet, now: float) -> _StaleRead:
-        if self.router.topology is None or not self.refresher.is_current:
-            self.refresher.refresh(now)
-        stale = self._stale_reads[get] = _StaleRead()
+    def _begin(self, get: PendingGet, now: float) -> _StaleRead:
+        if not self._knows_topology:
+            self._loop.refresher.refresh(now)
+        stale = self.active[get] = _StaleRead()
         return stale
 
-    def _prepare_stale_reads(self, now: float) -> None:
-        """Begin the last resort of the gets that are about to time out."""
-        expiring = [
-            get
-            for get in self._in_flight.values()
-            if type(get) is PendingGet
-            and get.deadline - now <= LEAD_SHARE * (get.deadline - get.started_at)
-            and get not in self._stale_reads
-            and get not in self._reads.waiting
-        ]
-        for get in filter(self._may_be_stale, expiring):
-            self._begin_stale_read(get, now)
-
-    def _advance_stale_reads(self, now: float) -> None:
-        """Ask the primaries once they are known, and complete the gets that have their answer."""
-        for get, stale in list(self._stale_reads.items()):
-            if not get.done and not stale.reads:
-                described = self.refresher.last_request
-                is_known = self.router.topology is not None and self.refresher.is_current
-                if not is_known and described is not None and not described.done:
-                    continue
-                self._ask_primaries(get, stale, now)
-            if not get.done and stale.error is not None and stale.is_complete(now):
-                self._conclude(get, stale, now)
-            if get.done:
-                self.discard(self._stale_reads.pop(get).reads.values())
-
     def _ask_primaries(self, get: PendingGet, stale: _StaleRead, now: float) -> None:
-        topology = self.router.topology
+        topology = self._loop.router.topology
         if topology is None or not self._is_eligible(get):
             return
         assert isinstance(get.request, ClientGet)
         # Nodes have already accepted the record's size, or the get would be waiting for room.
         request = msgspec.structs.replace(
             get.request,
-            deadline_ms=int((get.deadline + self.clock.ahead_s) * 1000),
+            deadline_ms=int((get.deadline + self._loop.clock.ahead_s) * 1000),
             r=1,
             mode=int(QuorumMode.STRICT),
             repair=int(RepairMode.NONE),
             bytes_max=0,
         )
         primaries = topology.owners_of(get.key)
-        stale.reads = {node: self.send_read(request, node, now) for node in primaries}
+        stale.reads = {node: self._loop.send_read(request, node, now) for node in primaries}
 
     def _conclude(self, get: PendingGet, stale: _StaleRead, now: float) -> None:
         """Complete a failed get with the primaries' value, or else with its error."""
@@ -200,7 +218,8 @@ class StaleReader(ReplyHandler):
         if not merged.versions:
             if stale.reads:
                 stale.error.message += _NO_VALUE
-            super()._fail(get, stale.error, now)
+            get.error = stale.error
+            self._finish(get, now)
             return
         replied = tuple(dict.fromkeys(node for reply in replies for node in reply.replied))
         get.missing_primaries = tuple(sorted(stale.reads.keys() - replied))

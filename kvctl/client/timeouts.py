@@ -89,14 +89,14 @@ class TimeoutHandler(Dispatcher):
         if pending in self._reads.waiting:
             self._reads.extend_deadline(pending)
             if now >= pending.deadline:
-                self._fail(pending, held_read_error(), now)
+                self._give_up(pending, held_read_error(), now)
             return
         connection = self.router.current_connection(pending)
         sent = connection is not None and not self._dequeue(pending)
         if sent and connection is not None:
             connection.on_timeout(pending.started_at)
             connection.add_backlog(pending)
-        self._fail(pending, self._unanswered_error(pending, sent=sent), now)
+        self._give_up(pending, self._unanswered_error(pending, sent=sent), now)
 
     def _on_attempt_timeout(self, pending: Pending, now: float) -> None:
         """Retry a request whose attempt has timed out, on another node if there is one."""

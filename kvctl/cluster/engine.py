@@ -100,11 +100,14 @@ class BuiltinEngine(Engine):
         return self.options.timeout_s if wait else None
 
     # ------------------------------------------------------------------ data
-    #
-    # kvctl acts on most of what it reads, so these clients ignore the cluster's `allow_stale`.
 
     def connect(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> Client:
         from kvctl.client import connect
 
@@ -116,11 +119,16 @@ class BuiltinEngine(Engine):
             dc=dc,
             level=level,
             remember=remember,
-            allow_stale=False,
+            allow_stale=allow_stale,
         )
 
     def connect_async(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> AsyncClient:
         from kvctl.client.async_client import connect_async
 
@@ -132,7 +140,7 @@ class BuiltinEngine(Engine):
             dc=dc,
             level=level,
             remember=remember,
-            allow_stale=False,
+            allow_stale=allow_stale,
         )
 
     # ------------------------------------------------------------------ inspection

@@ -99,13 +99,26 @@ class Engine(ABC):
     # ------------------------------------------------------------------ data
 
     def connect(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> KeyValueClient:
-        """Return a new client with these defaults, to be used as a context manager."""
+        """Return a new client with these defaults, to be used as a context manager.
+
+        kvctl acts on most of what it reads, so its own clients ignore the cluster's `allow_stale`.
+        """
         raise self._missing(Capability.KEY_VALUE)
 
     def connect_async(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> AsyncClient:
         """Return a new asyncio client with these defaults, without contacting a node."""
         raise self._missing(Capability.KEY_VALUE)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, cast
@@ -119,16 +120,14 @@ def connect(
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     home = check_selection(cluster, home)
-    from kvctl.client import client as builtin  # noqa: PLC0415 - most commands need no client
-
-    client: KeyValueClient
+    create: Callable[..., KeyValueClient]
     if _is_simulated(cluster):
-        client = builtin.connect(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
+        from kvctl.client.client import connect  # noqa: PLC0415 - most commands need no client
+
+        create = partial(connect, remember=remember)
     else:
-        engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
-        client = engine.connect(timeout_s=timeout_s, dc=dc, level=level)
-    builtin.set_allow_stale(client, allow_stale)
-    return client
+        create = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect
+    return create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
 
 
 def connect_async(
@@ -151,16 +150,14 @@ def connect_async(
     built-in engine has raise `InvalidRequestError` (see `kvctl help cassandra`).
     """
     home = check_selection(cluster, home)
-    from kvctl.client.async_client import connect_async  # noqa: PLC0415 - loads asyncio
-    from kvctl.client.client import set_allow_stale  # noqa: PLC0415 - most commands need no client
-
+    create: Callable[..., AsyncClient]
     if _is_simulated(cluster):
-        client = connect_async(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
+        from kvctl.client.async_client import connect_async  # noqa: PLC0415 - loads asyncio
+
+        create = partial(connect_async, remember=remember)
     else:
-        engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
-        client = engine.connect_async(timeout_s=timeout_s, dc=dc, level=level)
-    set_allow_stale(client, allow_stale)
-    return client
+        create = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect_async
+    return create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
 
 
 def recorded_engine(cluster: str | None, home: Path | None = None) -> str:

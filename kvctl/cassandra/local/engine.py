@@ -131,10 +131,17 @@ class LocalCassandraEngine(CassandraEngine):
         return self._names.get(port)
 
     def connect(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> CassandraClient:
         options = self._with_defaults(RequestOptions(dc=dc, level=level))
-        return super().connect(timeout_s=timeout_s, dc=options.dc, level=options.level)
+        return super().connect(
+            timeout_s=timeout_s, dc=options.dc, level=options.level, allow_stale=allow_stale
+        )
 
     def bench_config(self, config: WorkerConfig) -> WorkerConfig:
         """Return `config` with the URL and defaults with which an application would connect."""

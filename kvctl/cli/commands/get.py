@@ -129,15 +129,14 @@ def get(
 @contextmanager
 def _connect(run: Invocation, at: DcOptions, r: Quorum | None) -> Iterator[KeyValueClient]:
     """Provide a client that follows the cluster's `allow_stale` setting."""
-    from kvctl.client.client import stale_reads_default  # noqa: PLC0415 - help needs no client
-    from kvctl.client.stale_reads import naming_stale_option  # noqa: PLC0415
+    from kvctl.client.client import name_stale_option, stale_reads_default  # noqa: PLC0415 - help needs no client
 
     with (
         # JSON has `failover_dc`, and a note would precede the error document of a missing key.
         run.connect(at, r=r, note_failovers=not run.out.is_json) as client,
         stale_reads_default(client, None),
-        naming_stale_option("--allow-stale"),
     ):
+        name_stale_option(client, "--allow-stale")
         yield client
 
 

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.diagnosis import diagnose_unreachable
-from kvctl.client.stale_reads import naming_stale_option
 from kvctl.errors import ClusterNotFoundError, ClusterUnreachableError, WaitTimeoutError
 from kvctl.paths import choose_cluster, cluster_directory
 from kvctl.paths.lock import is_held
@@ -93,8 +92,7 @@ def _poll_key(
             limited: GetOptions = {**options, "timeout_s": min(run.request_timeout_s, left_s)}
             try:
                 client = client or stack.enter_context(connect())
-                with naming_stale_option("--allow-stale"):
-                    outcome = client.get(key, **limited)
+                outcome = client.get(key, **limited)
                 if outcome.found:
                     break
             except (ClusterUnreachableError, ClusterNotFoundError) as error:

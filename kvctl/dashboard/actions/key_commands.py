@@ -7,9 +7,9 @@ from os import fsdecode
 from typing import TYPE_CHECKING, Any
 
 from kvctl.cli.commands.incr import choose_amount
-from kvctl.client.client import stale_reads_default
+from kvctl.client.client import name_stale_option, stale_reads_default
 from kvctl.client.operations import DELETE, GET, INCREMENT, PUT, SET_ADD, SET_REMOVE, Operation
-from kvctl.client.stale_reads import describe_staleness, naming_stale_option
+from kvctl.client.stale_reads import describe_staleness
 from kvctl.dashboard.actions.action import BRIEF_WIDTH, Action, ActionResult, abbreviate
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, write
 from kvctl.dashboard.actions.syntax import CommandLine
@@ -111,7 +111,8 @@ def read_key(line: CommandLine, key: str) -> Action:
     """Build an action that shows the value of `key`."""
 
     def request(client: KeyValueClient) -> ActionResult:
-        with stale_reads_default(client, None), naming_stale_option("--allow-stale"):
+        name_stale_option(client, "--allow-stale")
+        with stale_reads_default(client, None):
             result = client.get(key, **_given_options(line, GET))
         versions = result.siblings
         if len(versions) > 1:

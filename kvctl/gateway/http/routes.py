@@ -14,9 +14,9 @@ from aiohttp import web
 from msgspec import UNSET
 
 from kvctl.client.async_client import AsyncClient
+from kvctl.client.client import name_stale_option
 from kvctl.client.request import Page, ScanCursor
 from kvctl.client.results import KeyOnlyResult, PutResult
-from kvctl.client.stale_reads import naming_stale_option
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.gateway.http import inputs
 from kvctl.gateway.http.access import check_token, reject_web_pages
@@ -90,6 +90,7 @@ class HttpApi:
         self.stall_timeout_s = stall_timeout_s
         self._token = token
         self._allow_stale = allow_stale or None  # None follows the cluster's setting.
+        name_stale_option(client, "`?allow_stale=true`")
 
     async def respond(self, request: web.BaseRequest) -> web.Response:
         """Run the operation that a request selects. Raises a `StoreError` if it fails."""
@@ -132,8 +133,7 @@ class HttpApi:
         query = inputs.parse_query(request, inputs.READ_PARAMETERS)
         r = inputs.quorum(query, "r")
         allow_stale = inputs.boolean(query, "allow_stale", self._allow_stale)
-        with naming_stale_option("`?allow_stale=true`"):
-            result = await self.client.get(key, r=r, allow_stale=allow_stale, **_common(query))
+        result = await self.client.get(key, r=r, allow_stale=allow_stale, **_common(query))
         headers = {CONTEXT_HEADER: result.context, **etag_header(result.revision)}
         if result.possibly_stale:
             headers[STALE_HEADER] = "true"

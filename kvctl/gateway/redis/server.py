@@ -24,7 +24,7 @@ from functools import partial
 from typing import Final
 
 from kvctl.client.batch import Batch
-from kvctl.client.client import ExemptClient, set_allow_stale
+from kvctl.client.client import ExemptClient
 from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.error_log import ErrorLog
@@ -38,7 +38,7 @@ from kvctl.gateway.redis.resp_encoder import error
 from kvctl.gateway.redis.resp_parser import FrameError
 from kvctl.gateway.redis.script_worker import ScriptWorker
 from kvctl.gateway.redis.session import CONNECTIONS_MAX, RedisSession
-from kvctl.gateway.settings import listen, read_settings
+from kvctl.gateway.settings import GatewaySettings, listen, read_settings
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.faulty_socket import FaultySocket
 from kvctl.tcp_faults.gateway_files import POLL_INTERVAL_S, PlanFollower
@@ -57,6 +57,15 @@ IN_FLIGHT: Final = 1024
 _CONFIG_POLL_S: Final = 1.0
 
 
+def _new_client(
+    directory: ClusterDirectory, config: ClusterConfig, settings: GatewaySettings
+) -> ExemptClient:
+    allow_stale = settings.allow_stale or None  # None follows the cluster's setting.
+    return ExemptClient(
+        config, directory.keys, timeout_s=OPERATION_TIMEOUT_S, allow_stale=allow_stale
+    )
+
+
 def run_gateway(directory: ClusterDirectory) -> None:
     """Serve until the cluster is stopped or removed. Raise `StoreError` if startup fails."""
     settings, config = read_settings(directory), directory.load()
@@ -73,9 +82,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
     with ExitStack() as stack:
 
         def connect(config: ClusterConfig) -> Batch:
-            client = ExemptClient(config, directory.keys, timeout_s=OPERATION_TIMEOUT_S)
-            set_allow_stale(client, settings.allow_stale or None)
-            return stack.enter_context(client).batch(IN_FLIGHT)
+            return stack.enter_context(_new_client(directory, config, settings)).batch(IN_FLIGHT)
 
         def discard_requests() -> None:
             server.reset_busy_connections()

@@ -109,7 +109,12 @@ class LabEngine(Engine):
     # ------------------------------------------------------------ data
 
     def connect(
-        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+        self,
+        *,
+        timeout_s: float,
+        dc: str | None = None,
+        level: str | None = None,
+        allow_stale: bool | None = False,
     ) -> KeyValueClient:
         return LabClient(self._driver, dc=dc, level=level)
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kvctl.client.client import DEFAULT_TIMEOUT_S, Client, set_allow_stale
+from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
 from kvctl.errors import ClusterUnreachableError, SimulationError
 from kvctl.simtest.adapters.traced_async_client import TracedAsyncClient
 from kvctl.simtest.adapters.traced_client import RunClient, TracedClient
@@ -67,9 +67,9 @@ class Simulation:
 
         The arguments are as in `connect`.
         """
-        client = TracedClient(self._run, timeout_s=timeout_s, dc=dc, level=level)
-        set_allow_stale(client, allow_stale)
-        return client
+        return TracedClient(
+            self._run, timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale
+        )
 
     def run(self, *functions: Callable[..., object]) -> list[RunOutcome]:
         """Run functions concurrently under faults, then heal the cluster and let it converge.

@@ -7,7 +7,7 @@ from itertools import combinations, count
 import pytest
 from msgspec.structs import replace
 
-from kvctl.client.client import Client, set_allow_stale
+from kvctl.client.client import Client
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -202,7 +202,7 @@ def test_a_get_overrides_its_client_which_overrides_the_cluster(of_cluster) -> N
         (False, True, True),
         (True, False, False),
     ]:
-        set_allow_stale(store.client, of_client)
+        store.client = store.new_client(allow_stale=of_client)
         if expected:
             assert store.client.get(store.key, allow_stale=of_get).possibly_stale
         else:
@@ -219,8 +219,8 @@ def test_the_hint_names_the_option_only_if_it_would_help() -> None:
 
 
 def test_a_value_that_is_not_a_boolean_is_rejected() -> None:
-    client = Store().client
+    store = Store()
     with pytest.raises(InvalidRequestError, match="True, False or None"):
-        client.get("k", allow_stale="false")
+        store.client.get("k", allow_stale="false")
     with pytest.raises(InvalidRequestError, match="True, False or None"):
-        set_allow_stale(client, "false")
+        store.new_client(allow_stale="false")
