@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
@@ -9,6 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from kvctl_node.errors import CorruptRecordError, StorageFullError
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
+from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.contracts.disks import PARTITIONS, Disk, MemoryDisk, SqliteDisk, record
 from tests.support.long_tests import example_count
@@ -51,6 +54,30 @@ def test_may_hold_finds_existing_keys_before_and_after_flush(disk: Disk) -> None
         disk.engine.commit()
         disk.flush()
         disk.wait_until_idle()
+
+
+def test_the_last_two_commits_that_wrote_are_timed(
+    disk: Disk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine, now_s = disk.engine, [100.0]
+    monkeypatch.setattr("kvctl_node.storage.engine.time", Mock(monotonic=lambda: now_s[0]))
+
+    def commit(delay_s: float) -> tuple[float, float]:
+        def delay(step: CrashPoint) -> None:
+            now_s[0] += delay_s * (step is CrashPoint.COMMIT_STARTED)
+
+        engine.on_step, engine.commit_delay_s = delay, delay_s  # one for each engine
+        engine.commit()
+        now_s[0] += 50
+        return engine.commit_durations_s
+
+    engine.put(1, b"a", record(1))
+    assert commit(2) == (0, 2)
+    engine.put(1, b"b", record(2))
+    assert commit(3) == (2, 3)
+    assert commit(4) == (2, 3)
+    engine.set_metadata("name", b"value")
+    assert commit(5) == (3, 5)
 
 
 def test_prefix_scan_returns_matching_keys(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:

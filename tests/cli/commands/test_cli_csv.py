@@ -169,6 +169,17 @@ def test_formula_escapes_are_removed_only_from_dumps(kvctl: Command, store: Fake
     assert stored_values(store) == {"sum": "=1+1", "other": "'=1+1"}
 
 
+@pytest.mark.parametrize("text", ["=1", "'=1", "''=1", "' =1", "'-1", "-1", "'1", "'"])
+def test_a_cell_that_looks_escaped_survives_a_dump_and_a_load(
+    kvctl: Command, store: FakeClient, text: str
+) -> None:
+    store.put(text, text)
+    dumped = kvctl("dump", "--format", "csv").stdout
+    store.objects.clear()
+    assert kvctl("load", stdin=dumped).code == 0
+    assert stored_values(store) == {text: text}
+
+
 def test_rows_that_replace_an_earlier_row_are_counted(kvctl: Command, store: FakeClient) -> None:
     content = b"city,name\nOslo,al\nRome,bo\nOslo,cy\nRome,too,many\n"
     outcome = kvctl("load", "--key", "city", "--value", "name", "-o", "json", stdin=content)

@@ -22,8 +22,6 @@ from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from tests.support.waiting import DEADLINE_S
 
-pytestmark = pytest.mark.ci
-
 
 class Outage:
     """Five nodes, and a value and a counter whose only running primary replica is n3."""
@@ -85,6 +83,18 @@ def on(shared_outage: Outage) -> Outage:
     return shared_outage
 
 
+def test_the_last_running_replica_answers_a_client_that_allows_it() -> None:
+    with kvctl.Cluster(nodes=3) as cluster:
+        cluster.client().put("k", "alice", w="all")
+        cluster.kill("n1", "n2")
+        with pytest.raises(kvctl.UnavailableError):
+            cluster.client().get("k")
+        result = cluster.client(allow_stale=True).get("k")
+    assert (result.value, result.possibly_stale) == (b"alice", True)
+    assert result.missing_primaries == ("n1", "n2")
+
+
+@pytest.mark.ci
 def test_a_refused_get_names_the_option_that_makes_it_succeed(off: Outage) -> None:
     refused = off.run("get", off.key)
     assert (refused.returncode, "--allow-stale" in refused.stderr) == (3, True)
@@ -99,6 +109,7 @@ def test_a_refused_get_names_the_option_that_makes_it_succeed(off: Outage) -> No
     assert off.http_get("?allow_stale=maybe")[0].status == 400
 
 
+@pytest.mark.ci
 def test_earlier_releases_can_read_the_configuration_unless_the_setting_is_on(on: Outage) -> None:
     path = on.cluster.directory.config_path
     assert json.loads(path.read_bytes())["allow_stale"]
@@ -106,6 +117,7 @@ def test_earlier_releases_can_read_the_configuration_unless_the_setting_is_on(on
     assert "allow_stale" not in json.loads(path.read_bytes())
 
 
+@pytest.mark.ci
 def test_a_gateway_can_allow_stale_reads_for_its_own_clients(off: Outage) -> None:
     for gateway in ("redis", "http"):
         off.run("gateway", gateway, "--allow-stale")
@@ -119,6 +131,7 @@ def test_a_gateway_can_allow_stale_reads_for_its_own_clients(off: Outage) -> Non
     assert off.http_get()[0].status == 503
 
 
+@pytest.mark.ci
 def test_every_interface_follows_the_cluster(on: Outage) -> None:
     async def read() -> kvctl.GetResult:
         async with on.cluster.async_client() as client:
@@ -137,11 +150,13 @@ def test_every_interface_follows_the_cluster(on: Outage) -> None:
         on.cluster.client(allow_stale=False).get(on.key)
 
 
+@pytest.mark.ci
 def test_the_preview_of_a_partition_counts_the_stale_reads(on: Outage) -> None:
     outlook = json.loads(on.run("isolate", "n3", "--dry-run", "-o", "json").stdout)
     assert all(side["reads_stale"] for side in outlook["sides"])
 
 
+@pytest.mark.ci
 def test_commands_that_act_on_a_read_still_need_a_quorum(on: Outage) -> None:
     assert on.run("update", on.key, "--", "tr", "a-z", "A-Z").returncode == 3
     assert on.run("resolve", on.key).returncode == 3

@@ -22,8 +22,6 @@ from kvctl.engine.registry import open_engine
 from tests.dashboard.end_to_end.test_live_feed import Watcher, watch
 from tests.support.waiting import DEADLINE_S
 
-pytestmark = pytest.mark.ci
-
 
 @pytest.fixture
 def cluster(three_nodes: Cluster) -> Iterator[Cluster]:
@@ -83,6 +81,7 @@ def test_the_dashboard_counts_what_bench_reports_also_afterward(
     watch(cluster, compare)
 
 
+@pytest.mark.ci
 def test_an_unwritable_log_does_not_fail_bench(cluster: Cluster) -> None:
     cluster.directory.client_load_path.mkdir()
     with start_bench(cluster, "--time 200ms") as bench:
@@ -91,6 +90,7 @@ def test_an_unwritable_log_does_not_fail_bench(cluster: Cluster) -> None:
     assert bench.returncode == 0 and stderr.count(b"client-load.jsonl") == 1
 
 
+@pytest.mark.ci
 def test_the_background_traffic_is_published_like_a_benchmark(cluster: Cluster) -> None:
     new_engine = partial(open_engine, EngineOptions(cluster.name, home=cluster.home))
     run = TrafficRun(new_engine, cluster.directory.client_load_path)
