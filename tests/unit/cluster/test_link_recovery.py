@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
-from unittest.mock import MagicMock
+from unittest.mock import MagicMock, Mock
 
 import msgspec
 import pytest
@@ -15,6 +16,7 @@ from kvctl.cluster.faults.link_recovery import (
     slowed_links,
     wait_for_links,
 )
+from kvctl_node.protocol.admin_messages import FAULTS, NoArguments
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
 
@@ -105,3 +107,21 @@ def test_wait_ends_when_the_links_work_or_are_no_longer_awaited() -> None:
     query.side_effect, query.return_value = None, snapshots({"reachable": False})
     assert wait_for_links(nodes, iter([LINKS, []]).__next__, timeout_s=60) == ""
     assert wait_for_links(nodes, lambda: LINKS, timeout_s=0) == "n1 cannot reach n2"
+
+
+def test_a_wait_makes_the_nodes_reread_their_faults_and_accepts_a_slowed_link() -> None:
+    nodes = Mock(names=("n1", "n2", "n3"))
+    late = snapshots({"reachable": True, "pace": "too late"})
+    nodes.connections.query_status = lambda names, *, timeout_s: {
+        name: late[name] for name in names
+    }
+    assert wait_for_links(nodes, lambda: LINKS, timeout_s=0) == "n1 still finds n2 too late"
+    arguments = dict.fromkeys(("n1", "n2"), NoArguments())
+    nodes.query.assert_called_with(arguments, FAULTS, may_refuse=True)
+    for effect in ({"delay_ms": 900}, {"jitter_ms": 900}):
+        remaining = partial(list, [fault("n2>n1", **effect)])
+        assert wait_for_links(nodes, lambda: LINKS, remaining, timeout_s=0) == ""
+
+
+def test_a_link_is_not_awaited_until_both_ends_know_each_other() -> None:
+    assert check_links(snapshots({"reachable": False}, peers={}), LINKS[:1], 0) == ""

@@ -65,7 +65,7 @@ PATHS = describe_api(CONFIG, requires_token=False)["paths"]
 def read_result(*values: bytes, revision: int | None = None) -> Any:
     content = encode_object(stored_object(*values)) if values else b""
     result = GetResult(b"k", content, cluster_id=CONFIG.cluster_id)
-    names = ("context", "found", "siblings", "text", "to_json", "type")
+    names = ("context", "found", "possibly_stale", "siblings", "text", "to_json", "type")
     value = values[0] if values else None
     return Mock(**{name: getattr(result, name) for name in names}, value=value, revision=revision)
 
@@ -82,7 +82,9 @@ def client() -> Mock:
     )
 
 
-def respond(client: Mock, line: str, body: bytes = b"", **headers: str) -> web.Response:
+def respond(
+    client: Mock, line: str, body: bytes = b"", *, allow_stale: bool = False, **headers: str
+) -> web.Response:
     async def chunks() -> Any:
         yield body
 
@@ -97,7 +99,9 @@ def respond(client: Mock, line: str, body: bytes = b"", **headers: str) -> web.R
         body_exists=bool(body),
         content=Mock(iter_any=chunks),
     )
-    return asyncio.run(HttpApi(client, CONFIG, token=None).respond(request))
+    return asyncio.run(
+        HttpApi(client, CONFIG, token=None, allow_stale=allow_stale).respond(request)
+    )
 
 
 def test_every_operation_on_a_key_has_a_route_here() -> None:
@@ -275,3 +279,27 @@ def test_an_invalid_set_update_changes_nothing(client: Mock, body: bytes) -> Non
     with pytest.raises(InvalidRequestError):
         respond(client, "POST /sets/k", body)
     assert client.mock_calls == []
+
+
+@pytest.mark.parametrize(
+    ("of_gateway", "query", "of_get"),
+    [
+        (False, "", None),
+        (True, "", True),
+        (True, "?allow_stale=false", False),
+        (False, "?allow_stale=TRUE", True),
+    ],
+)
+def test_a_request_overrides_the_gateways_choice_of_stale_reads(
+    client: Mock, of_gateway: bool, query: str, of_get: bool | None
+) -> None:
+    respond(client, f"GET /kv/k{query}", allow_stale=of_gateway)
+    assert client.get.await_args.kwargs["allow_stale"] is of_get
+
+
+def test_only_a_stale_response_is_marked(client: Mock) -> None:
+    assert "X-Kvctl-Possibly-Stale" not in respond(client, "GET /kv/k").headers
+    client.get.return_value.possibly_stale = True
+    assert respond(client, "GET /kv/k").headers["X-Kvctl-Possibly-Stale"] == "true"
+    with pytest.raises(InvalidRequestError, match="allow_stale must be true or false"):
+        respond(client, "GET /kv/k?allow_stale=1")

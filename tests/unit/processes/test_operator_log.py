@@ -49,3 +49,12 @@ def test_only_delivered_signals_are_logged_with_the_time_before_them(
         (OperatorAction.STOP, ["n2"], 0),
         (OperatorAction.KILL, ["n2"], 2),
     ]
+
+
+def test_each_event_names_its_node_and_whether_a_timer_caused_it(tmp_path: Path) -> None:
+    path = tmp_path / "operator.jsonl"
+    operator_log.append_action(path, OperatorAction.KILL, ["a", "b"], at_ms=7, scheduled=True)
+    assert list(map(read_event, read_lines(path))) == [
+        OperatorAction.KILL.event(name, at_ms=7, seq=seq, scheduled=True)
+        for seq, name in enumerate("ab", 1)
+    ]

@@ -54,6 +54,8 @@ class MemoryBatch:
         self.timeouts: list[float | None] = []
         self.quorums: set[tuple[int | None, int | None]] = set()
         """The R and W of the requests."""
+        self.stale_choices: set[bool | None] = set()
+        """The `allow_stale` options of the gets."""
         self._revision = 0
 
     @property
@@ -65,6 +67,7 @@ class MemoryBatch:
             raise InvalidRequestError("a key cannot be empty.")
 
     def get(self, key: bytes, *, allow_stale: bool | None = None, **options: Any) -> None:
+        self.stale_choices.add(allow_stale)
         self._submit(False, key, partial(self._read, key), **options)
 
     def put(

@@ -461,3 +461,22 @@ def test_commands_and_clients_can_be_listed(gateway: MemoryGateway) -> None:
     assert "set" in writes - reads
     clients = gateway.pipeline("CLIENT LIST").split()
     assert [field for field in clients if field.startswith("id=")] == ["id=1", "id=2", "id=3"]
+
+
+@pytest.mark.parametrize(
+    ("command", "allow_stale"),
+    [
+        *((command, None) for command in ("GET k", "MGET k", "KV.SIBLINGS k")),
+        *((command, False) for command in ("DEL k", "EXPIRE k 60", "KV.CONTEXT k", "INCR k")),
+    ],
+)
+def test_only_a_read_that_nothing_acts_on_may_be_stale(
+    gateway: MemoryGateway, command: str, allow_stale: bool | None
+) -> None:
+    gateway.pipeline("SET k v")
+    gateway.batch.quorums.clear()
+    session = gateway.session()
+    session.r = 3
+    gateway.execute(session, command)
+    assert gateway.batch.stale_choices == {allow_stale}
+    assert (3, None) in gateway.batch.quorums
