@@ -217,10 +217,15 @@ def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
         brief_clauses.append(_describe_shares(brief_subjects, brief_verb, values, noun))
     text = "; ".join(clauses)
     unaffected = "".join(f"; all {verb}s have a quorum" for verb in shares if verb not in failing)
-    longest = f"{text}; {stale}" if stale else text + unaffected
+    brief = "; ".join(brief_clauses)
+    if stale:  # A stale read is easier to miss than a failure, so every version mentions it.
+        kind = "requests" if "read" in failing or _BOTH_REQUESTS in failing else "writes"
+        extent = "all" if failing == {"write": ["0%"] * len(sides)} else "some"
+        shorter = (text, brief, f"{extent} {kind} fail")
+        return [f"{text}; {stale}", *(f"{clause}; reads may be stale" for clause in shorter)]
     is_total = all(item == UNAVAILABLE for ranges in sides.values() for item in ranges)
     shortest = f"{'all' if is_total else 'some'} {noun} are unavailable"
-    return [longest, text, "; ".join(brief_clauses), shortest]
+    return [text + unaffected, text, brief, shortest]
 
 
 def _describe_stale_share(sides: Mapping[str, Ranges], noun: str) -> str:

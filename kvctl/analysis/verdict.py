@@ -50,12 +50,12 @@ def verdict(
 
     notices = _describe_lateness(view, except_for={*chain(*failed_states.values())})
     notices += [_describe_state(names, state) for state, names in routine_states.items()]
-    if view.faults and len(sides) == 1:
-        notices.append(pluralize(len(view.faults), "active fault"))
+    has_unnamed_faults = view.faults and len(sides) == 1
+    faults = [pluralize(len(view.faults), "active fault")] if has_unnamed_faults else []
 
-    causes = failures + notices
+    problems = failures + notices
     losses = describe_availability(sides, noun)
-    if not causes and not losses:
+    if not (problems or faults or losses):
         count = len(view.nodes)
         return Verdict("ok", [f"all {count} nodes are up" if count > 1 else "the node is up"])
     if losses:
@@ -66,7 +66,8 @@ def verdict(
         effects = ["requests can fail at random"]
     else:
         effects = [f"all {noun} are available"]
-    return Verdict("failure" if failures or losses else "notice", _versions(causes, effects))
+    versions = _versions(problems, faults, effects)
+    return Verdict("failure" if failures or losses else "notice", versions)
 
 
 def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[str]:
@@ -81,12 +82,13 @@ def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[s
     return clauses
 
 
-def _versions(causes: Sequence[str], effects: Sequence[str]) -> list[str]:
+def _versions(problems: Sequence[str], faults: Sequence[str], effects: Sequence[str]) -> list[str]:
     """Return versions of one sentence, longest first. `effects` must be in the same order.
 
-    The first sentences list every cause. The others name only the worst cause, and count the rest.
+    The first sentences list every cause. The others name only the worst problem, and count the
+    rest. They do not count the `faults`, which are usually the reason for those problems.
     """
-    all_causes, worst_cause = ", ".join(causes), _summarize_causes(causes)
+    all_causes, worst_cause = ", ".join((*problems, *faults)), _summarize_causes(problems or faults)
     long_effects = effects[:3]
     short_effects = effects[2:] if len(effects) > 2 else effects
     with_all_causes = [_join_clauses(all_causes, effect) for effect in long_effects]

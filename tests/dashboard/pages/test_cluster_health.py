@@ -89,6 +89,17 @@ def test_the_header_says_in_words_which_requests_fail(mode: str, w: int, width: 
         assert "…" not in header, "the header must not be truncated"
 
 
+def test_a_header_of_any_width_says_that_reads_may_be_stale() -> None:
+    names = NAMES[:3]
+    cluster = replace(cluster_observation(names), allow_stale=True)
+    down = (no_response(name, NOW_MS + 1) for name in names[1:])
+    context = context_after(cluster, *(node_response(name, NOW_MS) for name in names), *down)
+    for width in range(80, 161):
+        header = header_text(context, width, ["timeline"], "n1").plain
+        assert "n2,n3 are down" in header and "may be stale" in header, header
+        assert "write 0%" in header or "all writes fail" in header, header
+
+
 def test_twenty_nodes_have_distinct_colors_that_contrast_with_their_neighbors() -> None:
     colors = [rgb_to_lab(Color.parse(node_color(index))) for index in range(20)]
     assert len(set(colors)) == 20

@@ -122,6 +122,16 @@ def test_dashboard_names_the_late_node_and_walks_around_it():
     assert [slot.primary for slot in walk_key(view, key).slots if slot.hinted] == ["n2"]
 
 
+def test_a_short_header_does_not_count_the_fault_as_a_second_problem():
+    cluster = LateCluster()
+    cluster.slow_down("link", 0.7, "n2")
+    view = view_of(cluster, faults=(link_fault("n2", delay_ms=700),))
+    sides = {"": ring_availability(request_model(view))}
+    longest, *_, shortest = verdict(view, node_conditions(view), sides).texts
+    assert "1 active fault" in longest
+    assert shortest.startswith("n2 is late") and "more" not in shortest
+
+
 def test_dashboard_promises_nothing_under_random_loss():
     view = view_of(LateCluster(), faults=(link_fault("n2", loss=0.3),))
     assert headline(view) == "1 active fault; requests can fail at random"
