@@ -1,13 +1,12 @@
-"""Starting and stopping the background traffic, and the line that counts its requests.
+"""Starting and stopping the background traffic, and the line that shows its latest outcomes.
 
-A: 412 ok 57 failed get ✓✗✓✓ put ✓✓✓✓ │ B: 140 ok 329 failed get ✗✓✗✗ put ✓✓?✓
+A: get ✓✗✓✓ put ✓✓✓✓ │ B: get ✗✓✗✗ put ✓✓?✓
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
 from threading import Thread, current_thread
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 from textual.app import App
 
+from kvctl.bench.progress import Snapshot
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.dashboard.actions.controller import notify_read_only
 from kvctl.dashboard.feed_consumer import FeedMonitor
@@ -26,7 +26,6 @@ from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.traffic.generator import RECENT_COUNT, Tally, TrafficGenerator
 from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
 from kvctl.dashboard.widgets.glyphs import (
-    ALARM,
     BAD,
     COUNTED,
     DIM,
@@ -55,8 +54,8 @@ ENTRY_NODES_MAX = 5
 """The number of nodes on a side that its client connects to."""
 _MARKS = {
     Outcome.OK: (COUNTED, OK),
-    Outcome.FAILED: (UNREACHABLE, BAD),
-    Outcome.UNKNOWN: ("?", WARN),
+    Outcome.REJECTED: (UNREACHABLE, BAD),
+    Outcome.INDETERMINATE: ("?", WARN),
 }
 
 
@@ -66,14 +65,12 @@ class TrafficRun:
     def __init__(self, open_engine: Callable[[], Engine], log_path: Path | None = None) -> None:
         """Create a run, which publishes its requests in the client load log at `log_path`."""
         self.publisher = None if log_path is None else LoadPublisher(log_path, "T")
-        self._meter = TrafficMeter()
+        self.meter = TrafficMeter()
         self.prefix = new_traffic_prefix()
         self.clients: dict[str, TrafficGenerator] = {}
         """The clients by the letter of their side. The main client's is ""."""
         self._open_engine = open_engine
         self._threads: list[Thread] = []
-        self._tallies: list[Tally] = [Tally()]
-        """The results of the main client, and then those of all sides, past and present."""
 
     @property
     def is_alive(self) -> bool:
@@ -89,11 +86,6 @@ class TrafficRun:
         return len({key for client in self.clients.values() for key in client.keys_left})
 
     @property
-    def totals(self) -> Counter[Outcome]:
-        """The number of requests with each outcome, over the entire run."""
-        return sum((tally.totals for tally in self._tallies), Counter[Outcome]())
-
-    @property
     def tallies(self) -> dict[str, Tally]:
         """The results of the clients that are not paused, by side."""
         return {side: client.tally for side, client in self.clients.items() if client.tally}
@@ -101,7 +93,7 @@ class TrafficRun:
     def route(self, sides: Mapping[str, frozenset[str]]) -> None:
         """Run a client for each of the lettered `sides`, or else only the main client.
 
-        A side's counts start over after a heal, or if its letter passes to other nodes.
+        A client's results start over after a heal, or if its letter passes to other nodes.
         """
         routes = {
             letter: tuple(sorted(side, key=natural_order)[:ENTRY_NODES_MAX])
@@ -114,16 +106,13 @@ class TrafficRun:
             self.clients[side].tally = None
         for side, nodes in routes.items():
             client = self.clients.get(side) or self._start_client(side)
-            if not nodes:
-                client.tally = self._tallies[0]
-            elif client.tally is None or set(client.tally.nodes).isdisjoint(nodes):
+            if client.tally is None or (nodes and set(client.tally.nodes).isdisjoint(nodes)):
                 client.tally = Tally(nodes)
-                self._tallies.append(client.tally)
             else:
                 client.tally.nodes = nodes
 
     def _start_client(self, side: str) -> TrafficGenerator:
-        client = TrafficGenerator(self._open_engine, self._meter, self.prefix, side)
+        client = TrafficGenerator(self._open_engine, self.meter, self.prefix, side)
         self.clients[side] = client
         self._start_thread(client.run, f"traffic {side}")
         if self.publisher is not None and len(self.clients) == 1:
@@ -137,14 +126,14 @@ class TrafficRun:
 
     def _publish(self, publisher: LoadPublisher) -> None:
         """Publish the run's figures until all clients have ended."""
-        with publisher, publisher.following(self._meter.snapshot):
+        with publisher, publisher.following(self.meter.snapshot):
             for thread in self._threads:  # The list can grow while this waits.
                 if thread is not current_thread():
                     thread.join()
 
     def stop(self, *, retry: bool = True) -> None:
         """Stop every client, as `TrafficGenerator.stop` does."""
-        self._meter.stop()
+        self.meter.stop()
         for client in self.clients.values():
             client.stop(retry=retry)
 
@@ -226,17 +215,18 @@ class TrafficControl:
         elif run.publisher is not None and run.publisher.problem:
             self._status.show(f"the load page lacks some traffic: {run.publisher.problem}", WARN)
         else:
-            summary = ", ".join(f"{run.totals[outcome]:,} {outcome.value}" for outcome in Outcome)
+            totals = run.meter.snapshot().since(Snapshot())
+            summary = f"{totals.ops:,} ok, {totals.errors:,} failed"
             self._status.show(f"stopped background traffic and deleted its keys ({summary})", OK)
 
 
 def traffic_line(run: TrafficRun, width: int) -> Text:
-    """Render each client's counts and latest outcomes, or the progress of the cleanup."""
+    """Render each client's latest outcomes, or the progress of the cleanup."""
     if run.is_stopping:
-        cleanup = f"  deleting {pluralize(run.keys_left, 'key')} (waiting for replicas)"
-        return _counts_text("", run.totals).append(cleanup, WARN)
+        cleanup = f" deleting {pluralize(run.keys_left, 'key')} (waiting for replicas)"
+        return _label("").append(cleanup, WARN)
     tallies = dict(sorted(run.tallies.items()))
-    texts = [_counts_text(side, tally.totals) for side, tally in tallies.items()]
+    texts = list(map(_label, tallies))
     # Each client gets an equal share of the spare width. The share includes a separator, which the
     # last client does not need.
     spare = width - sum(map(len, texts)) + len(" | ")
@@ -255,10 +245,6 @@ def traffic_line(run: TrafficRun, width: int) -> Text:
     return line
 
 
-def _counts_text(side: str, totals: Mapping[Outcome, int]) -> Text:
+def _label(side: str) -> Text:
     label = (f"{side}:", f"bold {side_color(side)}") if side else ("traffic:", "bold")
-    text = Text.assemble(label, f" {totals[Outcome.OK]:,} ok")
-    for outcome, style in ((Outcome.FAILED, ALARM), (Outcome.UNKNOWN, WARN)):
-        if totals[outcome]:
-            text.append(" ").append(f"{totals[outcome]:,} {outcome.value}", style)
-    return text
+    return Text.assemble(label)

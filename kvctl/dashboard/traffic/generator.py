@@ -17,7 +17,7 @@ A linearizable key needs no context, and one would make each write conditional o
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
@@ -48,19 +48,17 @@ RECENT_COUNT = 20
 
 @dataclass
 class Tally:
-    """The results of the requests that a client has sent along one route."""
+    """The latest results of the requests that a client has sent along one route."""
 
     nodes: tuple[str, ...] = ()
     """The nodes that receive the requests in turn, or () to let the client choose and retry."""
-    totals: Counter[Outcome] = field(default_factory=lambda: Counter(dict.fromkeys(Outcome, 0)))
     recent: dict[str, tuple[Outcome, ...]] = field(default_factory=lambda: {"get": (), "put": ()})
     """The latest outcomes of each operation, oldest first."""
     shared_keys_due: deque[int] = field(default_factory=lambda: deque(range(SHARED_KEY_COUNT)))
     """The numbers of the shared keys that a side has yet to update, in the order of attempts."""
 
     def record(self, operation: str, outcome: Outcome) -> None:
-        """Count an outcome. This adds no dictionary key, so another thread may be iterating."""
-        self.totals[outcome] += 1
+        """Add an outcome. This adds no dictionary key, so another thread may be iterating."""
         self.recent[operation] = (*self.recent[operation], outcome)[-RECENT_COUNT:]
 
 
@@ -139,7 +137,7 @@ class TrafficGenerator:
             turn, is_read = divmod(next(numbers), 2)
             nodes = tally.nodes
             via = nodes[turn % len(nodes)] if nodes else None
-            is_rejecting = tally.recent["put"][-1:] == (Outcome.FAILED,)
+            is_rejecting = tally.recent["put"][-1:] == (Outcome.REJECTED,)
             may_update = not is_rejecting or turn % SHARED_RETRY_TURNS == 0
             if self._side and has_contexts and not is_read and may_update:
                 self._update_shared_keys(engine, client, tally)
@@ -198,9 +196,9 @@ class TrafficGenerator:
         except IndeterminateError:
             self._contexts.setdefault(key, None)
             self._uncertain.add(key)
-            return Outcome.UNKNOWN
+            return Outcome.INDETERMINATE
         except StoreError:
-            return Outcome.FAILED
+            return Outcome.REJECTED
         self._contexts[key] = written.context if has_contexts and written.revision is None else None
         return Outcome.OK
 
@@ -209,7 +207,7 @@ class TrafficGenerator:
             with stale_reads_default(client, None):
                 result = client.get(key, via=via)
         except StoreError:
-            return Outcome.FAILED
+            return Outcome.REJECTED
         if len(result.siblings) > 1 and not (self._side or result.possibly_stale):
             # Let the next write resolve the conflict.
             self._contexts[key] = result.context

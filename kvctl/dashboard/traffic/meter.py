@@ -16,8 +16,8 @@ class Outcome(Enum):
     """The result of one request."""
 
     OK = "ok"
-    FAILED = "failed"
-    UNKNOWN = "unknown"
+    REJECTED = "rejected"
+    INDETERMINATE = "indeterminate"
     """A write that may or may not have been applied."""
 
 
@@ -67,8 +67,8 @@ class TrafficMeter:
                 elapsed_s=(ended_s or now_s) - self._began_s,
                 reads=counts["get", Outcome.OK],
                 writes=counts["put", Outcome.OK],
-                rejected=counts["get", Outcome.FAILED] + counts["put", Outcome.FAILED],
-                indeterminate=counts["put", Outcome.UNKNOWN],
+                rejected=counts["get", Outcome.REJECTED] + counts["put", Outcome.REJECTED],
+                indeterminate=counts["put", Outcome.INDETERMINATE],
                 histogram=dict(self._histogram),
                 waiting_ages=dict(ages),
             )

@@ -278,9 +278,9 @@ def test_traffic_counts_failures_and_deletes_only_its_own_keys(
         await press_until(dashboard, "t", "press T (uppercase)")
         assert "T stop" not in dashboard.text
         await press_until(dashboard, "T", "T stop")
-        await dashboard.until(lambda: len(keys()) > 1 and "traffic: 0 ok" not in dashboard.text)
+        await dashboard.until(lambda: len(keys()) > 1 and "traffic: get ✓" in dashboard.text)
         cluster.kill("n2", "n3")
-        await dashboard.until(lambda: " failed " in dashboard.text)
+        await dashboard.until(lambda: re.search("traffic: get ✓*✗", dashboard.text))
         await press_until(dashboard, "T", "waiting for replicas")
         assert dashboard.app.traffic.leftover_prefix is not None
         cluster.start("n2", "n3")

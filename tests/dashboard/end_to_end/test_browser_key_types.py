@@ -12,7 +12,7 @@ from kvctl.api import Cluster
 from kvctl.client import Client
 from kvctl.dashboard.traffic import generator
 from kvctl.dashboard.traffic.generator import Tally, TrafficGenerator
-from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
+from kvctl.dashboard.traffic.meter import TrafficMeter
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl_node.errors import IndeterminateError
@@ -104,10 +104,11 @@ def test_a_linearizable_key_is_written_only_at_the_shown_revision(
 def test_traffic_on_linearizable_keys_recovers_from_an_unknown_outcome(
     cluster: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    meter = TrafficMeter()
     traffic = TrafficGenerator(
-        partial(open_engine, EngineOptions(cluster.name)), TrafficMeter(), "kvctl-traffic:"
+        partial(open_engine, EngineOptions(cluster.name)), meter, "kvctl-traffic:"
     )
-    traffic.tally = tally = Tally()
+    traffic.tally = Tally()
     put, numbers = Client.put, count()
 
     def lose_one_reply(*args, **options):
@@ -122,5 +123,6 @@ def test_traffic_on_linearizable_keys_recovers_from_an_unknown_outcome(
     monkeypatch.setattr(generator, "KEY_COUNT", 2)
     monkeypatch.setattr(generator, "REQUEST_INTERVAL_S", 0)
     traffic.run()
-    assert tally.totals == {Outcome.OK: 18, Outcome.FAILED: 0, Outcome.UNKNOWN: 1}
+    totals = meter.snapshot()
+    assert (totals.reads, totals.writes, totals.rejected, totals.indeterminate) == (9, 9, 0, 1)
     assert (traffic.keys_left, list(client.scan("kvctl-traffic:"))) == (frozenset(), [])

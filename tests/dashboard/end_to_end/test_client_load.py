@@ -15,8 +15,8 @@ import pytest
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.incidents import client_failures
 from kvctl.api import Cluster
+from kvctl.bench.progress import Snapshot
 from kvctl.dashboard.traffic.control import TrafficRun
-from kvctl.dashboard.traffic.meter import Outcome
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from tests.dashboard.end_to_end.test_live_feed import Watcher, watch
@@ -103,6 +103,6 @@ def test_the_background_traffic_is_published_like_a_benchmark(cluster: Cluster) 
             run.stop()
             await asyncio.to_thread(run.join, DEADLINE_S)
         await watcher.until(have_ended)
-        assert successes(watcher.view) == run.totals[Outcome.OK]
+        assert successes(watcher.view) == run.meter.snapshot().since(Snapshot()).ops
 
     watch(cluster, scenario)

@@ -213,7 +213,7 @@ class Experiment:
         await self.dashboard.until(lambda: self.app.traffic.leftover_prefix)
         prefix, ring = self.app.traffic.leftover_prefix, self.app.view.ring
         for letter, side in zip("AB", self.app.painter.render_context.sides, strict=True):
-            strips = rf"{letter}: [^│]* get (\S{{20}}) put (\S{{20}})"
+            strips = rf"{letter}: get (\S{{20}}) put (\S{{20}})"
             await self.dashboard.until(lambda strips=strips: re.search(strips, self.dashboard.text))
             gets, puts = re.search(strips, self.dashboard.text).groups()
             for op, strip, stem in (("get", gets, prefix), ("put", puts, prefix + letter)):

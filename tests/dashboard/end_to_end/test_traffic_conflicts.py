@@ -9,7 +9,6 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.dashboard.traffic import generator
 from kvctl.dashboard.traffic.control import TrafficRun
-from kvctl.dashboard.traffic.meter import Outcome
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from tests.support.waiting import DEADLINE_S, wait_until
@@ -33,8 +32,8 @@ def test_shared_keys_keep_their_siblings_until_resolved_and_are_deleted_at_the_e
 
         def send_without_a_partition() -> None:
             run.route({})
-            wanted = run.totals[Outcome.OK] + 30
-            wait_until(lambda: run.totals[Outcome.OK] > wanted)
+            wanted = run.meter.snapshot().writes + 15
+            wait_until(lambda: run.meter.snapshot().writes > wanted)
 
         try:
             send_without_a_partition()
