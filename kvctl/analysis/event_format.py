@@ -14,12 +14,14 @@ unrelated events come between them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from statistics import median_low
 from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
 from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
@@ -35,8 +37,6 @@ GROUP_GAP_MAX_MS = 10_000
 _SUBJECT_FIELDS = {
     "hint_stored": "target",
     "hint_delivered": "target",
-    "peer_late": "peer",
-    "peer_prompt": "peer",
     "member_left": "member",
     "member_new_disk": "member",
     "map_learned": "epoch",
@@ -124,21 +124,20 @@ def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
 
 def _continues(group: EventGroup, event: NodeEvent) -> bool:
     is_new_setting = event.kind == "quorum_changed" and event.fields != group[-1].fields
-    is_new_pace = event.kind in PACE_KINDS and (
-        event.fields.get("pace") != group[-1].fields.get("pace")
-        or any(earlier.node == event.node for earlier in group)
-    )
-    return _is_within_gap(group, event) and not (is_new_setting or is_new_pace)
+    return _is_within_gap(group, event) and not is_new_setting
 
 
 def _is_within_gap(group: EventGroup, event: NodeEvent) -> bool:
-    return event.at_ms - group[-1].at_ms <= GROUP_GAP_MAX_MS
+    began_ms = event.at_ms - integer_field(event, "stalled_ms")  # A stall is logged at its end.
+    return began_ms - group[-1].at_ms <= GROUP_GAP_MAX_MS
 
 
 def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
     """Return the kind and subject by which `event` is grouped, or None if it stands alone."""
     if event.kind in _GROUPED_ACROSS_KEYS:
         return event.kind, ""
+    if event.kind == "was_stalled":
+        return event.kind, event.node
     subject = event.fields.get(_SUBJECT_FIELDS.get(event.kind, ""))
     return None if subject is None else (event.kind, str(subject))
 
@@ -166,6 +165,8 @@ def describe_events(group: Sequence[NodeEvent]) -> str:
         return escape_unprintable(_describe_total(group))
     if len(group) > 1 and last.kind == "read_repaired":
         return escape_unprintable(_describe_read_repairs(group))
+    if last.kind == "was_stalled" and (len(group) > 1 or _blames_disk(last)):
+        return escape_unprintable(_describe_stalls(group))
     sentence = _describe_event(last)
     other_keys = {event.fields.get("key") for event in group} - {last.fields.get("key")}
     nodes = {event.node for event in group} - {last.node}
@@ -187,6 +188,20 @@ def _describe_read_repairs(group: Sequence[NodeEvent]) -> str:
     keys = {str(event.fields.get("key")) for event in group}
     subject = keys.pop() if len(keys) == 1 else pluralize(len(keys), "key")
     return f"{format_names({event.node for event in group})} started read repairs of {subject}"
+
+
+def _describe_stalls(group: Sequence[NodeEvent]) -> str:
+    node, times = group[0].node, pluralize(len(group), "time")
+    if commits_ms := [integer_field(event, "commit_ms") for event in group if _blames_disk(event)]:
+        commit = format_duration(median_low(commits_ms) / 1000)
+        return f"{node} has a slow disk: commits take {commit}  (stalled {times})"
+    longest_ms = max(integer_field(event, "stalled_ms") for event in group)
+    return f"{node} was stalled {times}, for up to {format_duration(longest_ms / 1000)}"
+
+
+def _blames_disk(stall: NodeEvent) -> bool:
+    """Return whether the node's latest commits took long enough to explain most of a stall."""
+    return 2 * integer_field(stall, "commit_ms") > integer_field(stall, "stalled_ms")
 
 
 def _describe_total(group: Sequence[NodeEvent]) -> str:

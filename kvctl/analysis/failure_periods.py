@@ -44,6 +44,11 @@ class Span(NamedTuple):
         """Return the time between the two spans, which is negative if they overlap."""
         return max(other.began_ms - self.ended_ms, self.began_ms - other.ended_ms)
 
+    def covers(self, other: Span) -> bool:
+        """Return whether `other` is within this span, give or take a period's longest gap."""
+        excess_ms = max(self.began_ms - other.began_ms, other.ended_ms - self.ended_ms)
+        return excess_ms <= PERIOD_GAP_MAX_MS
+
     def adjoins(self, other: Span) -> bool:
         """Return whether both belong to the same period."""
         return self.gap_ms(other) <= PERIOD_GAP_MAX_MS
@@ -82,6 +87,12 @@ class Failures(msgspec.Struct, frozen=True):
     def span(self) -> Span:
         return Span(self.first_ms, self.last_ms)
 
+    @property
+    def listed_causes(self) -> str:
+        """The causes, most frequent first, in a form that is safe to print."""
+        causes = Counter(self.causes).most_common()
+        return escape_unprintable(", ".join(cause for cause, _ in causes))
+
     def __add__(self, other: Failures) -> Failures:
         return Failures(
             min(self.first_ms, other.first_ms),
@@ -96,10 +107,9 @@ class Failures(msgspec.Struct, frozen=True):
         summary = f"{pluralize(self.count, 'attempt')} failed"
         if self.last_ms > self.first_ms:
             summary += f" in {format_duration((self.last_ms - self.first_ms) / 1000)}"
-        causes = ", ".join(cause for cause, _ in Counter(self.causes).most_common())
         counts = {"rejected": self.rejected, "unknown": self.unknown}
         outcomes = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
-        return escape_unprintable(f"{summary}: {causes}  ({outcomes})")
+        return f"{summary}: {self.listed_causes}  ({outcomes})"
 
 
 def read_failures(event: NodeEvent) -> Failures | None:

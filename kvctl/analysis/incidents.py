@@ -16,7 +16,7 @@ from kvctl.analysis.failure_periods import Span, failure_periods, follows_pause,
 from kvctl.analysis.interventions import find_actions
 from kvctl.engine.operator_events import OPERATOR_KINDS, OperatorAction
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
-from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S
+from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S, RequestCounts
 
 SLOW_FACTOR, SLOW_MS_MIN = 10, 50
 """A p99 is slow from this multiple of the usual one, provided that it reaches the minimum."""
@@ -32,20 +32,21 @@ _STOPPING_ACTIONS = (OperatorAction.KILL, OperatorAction.STOP, OperatorAction.PA
 class Incident(NamedTuple):
     """A period, and whatever is known about its cost."""
 
-    span: Span
-    rejected: int = 0
-    unknown: int = 0
-    wrong: int = 0
+    load: LoadSample
+    """The total of the period's samples."""
     peak_p99_ms: float | None = None
     clients: str = ""
     """Whose requests these are, such as `bench`, or "" if the figures are the nodes'."""
-    is_estimate: bool = False
     is_backlog: bool = False
-    """Whether the attempts had been waiting for a paused node, so that no client still was."""
+    """Whether the attempts had been waiting for a stalled node, so that no client still was."""
+
+    @property
+    def span(self) -> Span:
+        return self.load.span
 
     @property
     def failed(self) -> int:
-        return self.rejected + self.unknown + self.wrong
+        return self.load.failed
 
 
 def name_clients(runs: Iterable[ClientRun]) -> str:
@@ -106,14 +107,8 @@ def _affected_span(sample: LoadSample) -> Span:
 
 
 def _sum_up(span: Span, samples: Sequence[LoadSample]) -> Incident:
-    return Incident(
-        span,
-        sum(sample.counts.rejected for sample in samples),
-        sum(sample.counts.unknown for sample in samples),
-        sum(sample.wrong for sample in samples),
-        max(map(_p99_at_least_ms, samples)) or None,
-        is_estimate=any(sample.is_estimate for sample in samples),
-    )
+    peak_p99_ms = max(map(_p99_at_least_ms, samples), default=None)
+    return Incident(LoadSample.total(span, samples), peak_p99_ms or None)
 
 
 # ---------------------------------------------------------------- latency
@@ -160,9 +155,9 @@ def failed_attempts(view: ClusterView) -> list[Incident]:
     """
     logged = [
         Incident(
-            failures.span,
-            failures.rejected,
-            failures.unknown,
+            LoadSample(
+                *failures.span, RequestCounts(rejected=failures.rejected, unknown=failures.unknown)
+            ),
             is_backlog=follows_pause(failures.span, view.events),
         )
         for failures, _ in failure_periods(view.events)
@@ -197,7 +192,7 @@ def blackouts(view: ClusterView) -> list[Incident]:
         *([Span(view.at_ms, view.at_ms)] if view.is_blacked_out else ()),
         *_logged_blackouts(view),
     ]
-    return [Incident(span) for span, _ in group_periods(spans, lambda span: span)]
+    return [_sum_up(span, ()) for span, _ in group_periods(spans, lambda span: span)]
 
 
 def _logged_blackouts(view: ClusterView) -> Iterator[Span]:
@@ -236,7 +231,7 @@ def client_link_cuts(view: ClusterView) -> list[Incident]:
             times_ms = began_ms if action.events[0].kind == "fault_set" else ended_ms
             times_ms[action.fault.id] = action.at_ms
     spans = [Span(began_ms[fault_id], at_ms) for fault_id, at_ms in ended_ms.items()]
-    return [Incident(span) for span, _ in group_periods(spans, lambda span: span)]
+    return [_sum_up(span, ()) for span, _ in group_periods(spans, lambda span: span)]
 
 
 def _cuts_clients(fault: LinkFault) -> bool:

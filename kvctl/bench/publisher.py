@@ -106,6 +106,10 @@ class LoadPublisher:
             )
 
     def _append_workload(self, now_ms: int, current: Snapshot) -> None:
+        """Append an interval's row. This is the one place where `indeterminate` becomes `unknown`.
+
+        Both names are stored: the first in the JSON of `kvctl bench`, the second in recordings.
+        """
         interval = current.since(self._published)
         measured_ms = round(1000 * interval.seconds)
         if not self._published.elapsed_s:

@@ -53,12 +53,8 @@ def _within_limit(samples: tuple[LoadSample, ...]) -> tuple[LoadSample, ...]:
         return samples
     for index, (first, second) in enumerate(pairwise(samples[:_MERGEABLE])):
         if first.at_ms == second.began_ms and first.is_disrupted == second.is_disrupted:
-            merged = LoadSample(
-                first.began_ms,
-                second.at_ms,
-                RequestCounts.total((first.counts, second.counts)),
-                wrong=first.wrong + second.wrong,
-                oldest_waiting_ms=second.oldest_waiting_ms if first.is_disrupted else 0,
-            )
+            merged = LoadSample.total(Span(first.began_ms, second.at_ms), (first, second))
+            if first.is_disrupted:
+                merged = replace(merged, oldest_waiting_ms=second.oldest_waiting_ms)
             return (*samples[:index], merged, *samples[index + 2 :])
     return samples[1:]

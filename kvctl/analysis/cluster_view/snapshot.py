@@ -113,6 +113,16 @@ class LoadSample(msgspec.Struct, frozen=True):
     """The measured percentile, which takes the place of the histogram in `counts`."""
     oldest_waiting_ms: int = 0
 
+    @classmethod
+    def total(cls, span: Span, samples: Sequence[LoadSample]) -> LoadSample:
+        """Return one sample for `span`, with the sum of the counts of `samples`."""
+        return cls(
+            *span,
+            RequestCounts.total(sample.counts for sample in samples),
+            is_estimate=any(sample.is_estimate and not sample.is_idle for sample in samples),
+            wrong=sum(sample.wrong for sample in samples),
+        )
+
     @property
     def span(self) -> Span:
         return Span(self.began_ms, self.at_ms)
@@ -120,6 +130,13 @@ class LoadSample(msgspec.Struct, frozen=True):
     @property
     def duration_ms(self) -> int:
         return self.at_ms - self.began_ms
+
+    @property
+    def failures(self) -> dict[str, int]:
+        """The number of failures of each kind that occurred."""
+        counts = self.counts
+        by_kind = {"rejected": counts.rejected, "unknown": counts.unknown, "wrong": self.wrong}
+        return {kind: count for kind, count in by_kind.items() if count}
 
     @property
     def failed(self) -> int:

@@ -49,7 +49,20 @@ class TimelineRow(NamedTuple):
     anchor: NodeEvent
     """The event that gives the row its place in the diagram."""
     is_minor: bool = False
-    """Whether the events are harmless here, although their kind suggests otherwise."""
+    """Whether the events matter less here than their kind suggests."""
+    subject: str = ""
+    """The node that the row is about, if the events alone do not show it."""
+
+
+class ClientRow(NamedTuple):
+    """A row about what kvctl's own clients saw. No node logged it, so it has no markers."""
+
+    at_ms: int
+    text: str
+    details: str
+
+
+TimelineEntry = TimelineRow | ClientRow
 
 
 def column_nodes(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[str, ...]:
@@ -68,20 +81,25 @@ def event_subject(event: NodeEvent, nodes: Iterable[str]) -> str | None:
     return None
 
 
-def _markers(group: Sequence[NodeEvent], nodes: Collection[str]) -> tuple[dict[str, str], bool]:
+def _markers(row: TimelineEntry, nodes: Collection[str]) -> tuple[dict[str, str], bool]:
     """Return the marker of each node in a row, and whether a line connects the markers."""
+    if isinstance(row, ClientRow):
+        return {}, False
+    group = row.events
     if group[0].node == OPERATOR:
         return {name: SUBJECT for event in group if (name := event_subject(event, nodes))}, False
     markers = {event.node: REPORTER for event in group if event.node in nodes}
+    if row.subject in nodes:
+        return markers | {row.subject: SUBJECT}, True
     subject = event_subject(group[-1], nodes)
     if subject is None or not markers:
         return markers, False
     return {subject: SUBJECT} | markers, True
 
 
-def diagram_row(group: Sequence[NodeEvent], nodes: Sequence[str], column_width: int) -> str:
-    """Draw one row for a group of related events, with `column_width` characters per node."""
-    by_name, is_linked = _markers(group, nodes)
+def diagram_row(row: TimelineEntry, nodes: Sequence[str], column_width: int) -> str:
+    """Draw a row's markers and lifelines, with `column_width` characters per node."""
+    by_name, is_linked = _markers(row, nodes)
     markers = {nodes.index(name): marker for name, marker in by_name.items()}
     link = LINK if is_linked else ""
     return "".join(lane_cells(markers, [column_width] * len(nodes), link))
@@ -120,17 +138,17 @@ def timeline_text(events: Iterable[NodeEvent], nodes: Sequence[str]) -> str:
     return rows_text(rows, nodes)
 
 
-def rows_text(rows: Iterable[TimelineRow], nodes: Sequence[str]) -> str:
+def rows_text(rows: Iterable[TimelineEntry], nodes: Sequence[str]) -> str:
     """Render the diagram as plain text."""
     width = max([4, *(cell_width(stabilize_width(name)) + 1 for name in nodes)])
     lines = [f"{'time':<13} {diagram_header(nodes, width)}  event"]
     for row in rows:
-        lanes = diagram_row(row.events, nodes, width)
+        lanes = diagram_row(row, nodes, width)
         lines.append(f"{format_local_time(row.at_ms):<13} {lanes}  {row.text}")
     return "\n".join(line.rstrip() for line in lines) + "\n"
 
 
-def timeline_svg(rows: Sequence[TimelineRow], nodes: Sequence[str], colors: Sequence[str]) -> str:
+def timeline_svg(rows: Sequence[TimelineEntry], nodes: Sequence[str], colors: Sequence[str]) -> str:
     """Render the diagram as a self-contained SVG document. `colors` has one color per node.
 
     The markers match the text version, and arrows lead from causes to their effects.
@@ -169,10 +187,11 @@ def _row_y(index: int) -> int:
     return _ROW_PX * (index + 2) + 4
 
 
-def _svg_arrows(rows: Sequence[TimelineRow], node_x: Mapping[str, int]) -> Iterator[str]:
+def _svg_arrows(rows: Sequence[TimelineEntry], node_x: Mapping[str, int]) -> Iterator[str]:
     """Yield an arrow to each row's anchor from the anchors that directly precede it."""
-    event_y = {event_key(row.anchor): _row_y(index) for index, row in enumerate(rows)}
-    anchors = [row.anchor for row in rows if row.anchor.node in node_x]
+    logged = {index: row.anchor for index, row in enumerate(rows) if isinstance(row, TimelineRow)}
+    event_y = {event_key(anchor): _row_y(index) for index, anchor in logged.items()}
+    anchors = [anchor for anchor in logged.values() if anchor.node in node_x]
     for key, causes in find_causes(anchors).items():
         for cause in causes:
             yield (
@@ -183,9 +202,9 @@ def _svg_arrows(rows: Sequence[TimelineRow], node_x: Mapping[str, int]) -> Itera
 
 
 def _svg_markers(
-    row: TimelineRow, y: int, node_x: Mapping[str, int], node_colors: Mapping[str, str]
+    row: TimelineEntry, y: int, node_x: Mapping[str, int], node_colors: Mapping[str, str]
 ) -> Iterator[str]:
-    markers, is_linked = _markers(row.events, node_x)
+    markers, is_linked = _markers(row, node_x)
     if is_linked:
         ends = [node_x[name] for name in markers]
         yield (

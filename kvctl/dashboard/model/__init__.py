@@ -6,6 +6,7 @@
 * `hint_queues`: the depth of each hint queue, and why it is or is not draining.
 * `incident_marks`: the faults and recoveries on a chart's time axis.
 * `key_facts`: a key's place on the ring, and what the view has observed of the key.
+* `lateness_rows`: the timeline's rows about late nodes and links.
 * `load_incidents`: the recent incidents that the load page describes.
 * `log_repeats`: runs of log entries that differ only in their numbers.
 * `narration_screens`: the screens of a narrated step that is too long for one.

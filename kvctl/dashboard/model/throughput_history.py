@@ -8,11 +8,13 @@ percentiles come from their merged histograms. Clients report only a p99, and th
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, LoadSample
+from kvctl.analysis.failure_periods import Span
 from kvctl_node.protocol.request_counts import RequestCounts
 
 Histories = Sequence[Sequence[LoadSample]]
@@ -53,25 +55,25 @@ class LoadBucket(NamedTuple):
     """The rates per second during one time bucket, which are None if nothing was reported."""
 
     ok: float | None = None
-    rejected: float | None = None
-    unknown: float | None = None
+    failures: Mapping[str, float] = {}
+    """The rate of each kind in `LoadSample.failures`."""
     p99_ms: float | None = None
     """The latency of the successful requests, or None if there were none."""
-    wrong: float | None = None
+
+    @property
+    def failed(self) -> float | None:
+        return None if self.ok is None else sum(self.failures.values())
 
 
 class LoadSummary(NamedTuple):
-    """The successful requests of the last `RECENT_MS`, and the failures of an entire window."""
+    """The successful requests of the last `RECENT_MS`, and the total of an entire window."""
 
     ok_per_s: float | None
     """None if nothing was reported."""
     p50_ms: float | None
     """None if no request succeeded."""
     p99_ms: float | None
-    rejected: int
-    unknown: int
-    is_estimate: bool
-    wrong: int = 0
+    total: LoadSample
 
 
 def reported_until_ms(view: ClusterView) -> int:
@@ -155,15 +157,14 @@ def _combine(shares: Sequence[tuple[LoadSample, float]], coverage: float) -> Loa
     """Return a bucket's load, given each sample and the fraction of the bucket that it covers."""
     if not coverage:
         return LoadBucket()
-    ok = rejected = unknown = wrong = 0.0
+    ok, failures = 0.0, defaultdict[str, float](float)
     for sample, overlap in shares:
         per_s = overlap / coverage * 1000 / sample.duration_ms
         ok += sample.counts.ok * per_s
-        rejected += sample.counts.rejected * per_s
-        unknown += sample.counts.unknown * per_s
-        wrong += sample.wrong * per_s
+        for kind, count in sample.failures.items():
+            failures[kind] += count * per_s
     p99_ms = _p99_ms([sample for sample, _ in shares]) if ok else None
-    return LoadBucket(ok, rejected, unknown, p99_ms, wrong)
+    return LoadBucket(ok, failures, p99_ms)
 
 
 def _p99_ms(samples: Sequence[LoadSample]) -> float | None:
@@ -187,10 +188,7 @@ def summarize_recent_load(histories: Histories, window: Window) -> LoadSummary:
         _success_rate(latest, recent) if latest else None,
         _latency_ms(latest, 0.5),
         _p99_ms(latest),
-        sum(sample.counts.rejected for sample in visible),
-        sum(sample.counts.unknown for sample in visible),
-        any(sample.is_estimate and not sample.is_idle for sample in visible),
-        sum(sample.wrong for sample in visible),
+        LoadSample.total(Span(window.start_ms, window.end_ms), visible),
     )
 
 

@@ -5,7 +5,7 @@
     12:00:14.277  n2 is down  (reported by n1,n3)
     12:00:20.720  operator killed n3
     12:00:20.720  1,500 requests from bench failed in 15s  (1,500 rejected)
-    12:00:20.729  4,512 attempts failed in 15s: no quorum  (4,512 rejected)
+    12:00:20.729  cause: no quorum  (4,512 attempts at the nodes, counting retries)
     12:00:34.535  operator started n2,n3
     12:00:37.565  n2 caught up on 3,342 hints from n1,n3
 
@@ -17,28 +17,27 @@ from __future__ import annotations
 from bisect import insort_left
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from itertools import pairwise
 from operator import attrgetter
 
-from kvctl.analysis.diagrams.space_time import TimelineRow
+from kvctl.analysis.diagrams.space_time import ClientRow, TimelineEntry, TimelineRow
 from kvctl.analysis.event_format import (
+    OUTAGE_KINDS,
+    PACE_KINDS,
+    RECOVERY_KINDS,
     describe_events,
     described_event,
     group_events,
     integer_field,
     liveness_subject,
 )
-from kvctl.analysis.failure_periods import (
-    FAILURE_KIND,
-    failure_periods,
-    follows_pause,
-    read_failures,
-)
+from kvctl.analysis.failure_periods import BACKLOG_MS, failure_periods, follows_pause, read_failures
 from kvctl.analysis.happened_before import EventKey, event_key
 from kvctl.analysis.incidents import Incident
 from kvctl.analysis.interventions import INTERVENTION_KINDS, Action, fault_label, find_actions
 from kvctl.dashboard.model.fault_summary import partition_groups
+from kvctl.dashboard.model.lateness_rows import lateness_rows
 from kvctl.engine.fault_text import format_effect, format_links
-from kvctl.engine.operator_events import OPERATOR
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
@@ -47,7 +46,9 @@ from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 
 
-def folded_rows(events: Sequence[NodeEvent], outages: Sequence[Incident] = ()) -> list[TimelineRow]:
+def folded_rows(
+    events: Sequence[NodeEvent], outages: Sequence[Incident] = (), members: Collection[str] = ()
+) -> list[TimelineEntry]:
     """Group events that are in causal order into rows, and add one for each of the `outages`."""
     reactions = [
         event
@@ -56,41 +57,77 @@ def folded_rows(events: Sequence[NodeEvent], outages: Sequence[Incident] = ()) -
     ]
     positions = {event_key(event): index for index, event in enumerate(reactions)}
     final_deliveries = set(_final_deliveries(reactions))
-    rows = [row for group in group_events(reactions) for row in _rows_of(group, final_deliveries)]
-    rows.sort(key=lambda row: positions[event_key(row.anchor)])
+    groups = _group_reactions([event for event in reactions if event.kind not in PACE_KINDS])
+    logged = [row for group in groups for row in _rows_of(group, final_deliveries)]
+    logged += lateness_rows(reactions, members)
+    logged.sort(key=lambda row: positions[event_key(row.anchor)])
     actions = find_actions(events)
-    impact = [*(_outage_row(outage, actions) for outage in outages), *_attempt_rows(events)]
-    # Among rows with the same time, the one that is inserted last comes first.
-    for row in reversed([*map(_action_row, actions), *impact]):
+    timed: list[TimelineEntry] = [
+        *map(_action_row, actions),
+        *(_outage_row(outage, actions) for outage in outages),
+        *_attempt_rows(events, outages),
+    ]
+    rows: list[TimelineEntry] = [*logged]
+    for row in reversed(timed):  # Among rows with the same time, the last one inserted comes first.
         insort_left(rows, row, key=attrgetter("at_ms"))
     return rows
 
 
-def _attempt_rows(events: Sequence[NodeEvent]) -> Iterator[TimelineRow]:
+def _group_reactions(events: Sequence[NodeEvent]) -> list[list[NodeEvent]]:
+    """Group the events, and add the suspicions that repeated stalls caused to the stalls' group."""
+    groups = group_events(events)
+    stalls = [
+        [*group, *_passing_suspicions(group, groups)]
+        for group in groups
+        if group[0].kind == "was_stalled" and len(group) > 1
+    ]
+    taken = {event_key(event) for group in stalls for event in group}
+    # Without the suspicions between them, the hints for the stalled node form one group too.
+    return stalls + group_events(event for event in events if event_key(event) not in taken)
+
+
+def _passing_suspicions(
+    stalls: Sequence[NodeEvent], groups: Sequence[Sequence[NodeEvent]]
+) -> Iterator[NodeEvent]:
+    """Yield the events of each suspicion that began and ended during a node's stalls."""
+    about_node = [group for group in groups if liveness_subject(group[0]) == stalls[0].node]
+    for outage, recovery in pairwise(about_node):
+        if (
+            outage[0].kind in OUTAGE_KINDS
+            and recovery[0].kind in RECOVERY_KINDS
+            and all(event.kind != "member_down" for event in outage)
+            and stalls[0].at_ms <= outage[0].at_ms
+            and recovery[-1].at_ms <= stalls[-1].at_ms + BACKLOG_MS
+        ):
+            yield from (*outage, *recovery)
+
+
+def _attempt_rows(
+    events: Sequence[NodeEvent], outages: Sequence[Incident]
+) -> Iterator[TimelineRow]:
+    """Yield a row for each period of failed attempts. After a client's row, it gives the cause."""
     for failures, group in failure_periods(events):
+        attempts, is_minor = pluralize(failures.count, "attempt"), True
         if follows_pause(failures.span, events):
-            text = f"{pluralize(failures.count, 'attempt')} expired while a node was paused"
-            yield TimelineRow(failures.first_ms, text, group, group[0], is_minor=True)
+            text = f"{attempts} expired while a node was stalled"
+        elif any(outage.span.covers(failures.span) for outage in outages):
+            text = f"cause: {failures.listed_causes}  ({attempts} at the nodes, counting retries)"
         else:
-            yield TimelineRow(failures.first_ms, failures.describe(), group, group[0])
+            text, is_minor = failures.describe(), False
+        yield TimelineRow(failures.first_ms, text, group, group[0], is_minor)
 
 
-def _outage_row(outage: Incident, actions: Sequence[Action]) -> TimelineRow:
-    """Return the row for the failed requests of kvctl's own clients, which no node has logged.
+def _outage_row(outage: Incident, actions: Sequence[Action]) -> ClientRow:
+    """Return the row for the failed requests of kvctl's own clients.
 
-    Clients report once per second, so the row follows any action in the first of those seconds. Its
-    event has a negative sequence number, which no logged event has.
+    Clients report once per second, so the row follows any action in the first of those seconds.
     """
-    began_ms, ended_ms = outage.span
+    began_ms = outage.span.began_ms
     action_times_ms = (action.at_ms for action in actions if action.at_ms < began_ms + 1000)
-    at_ms = max([began_ms, *action_times_ms])
-    counts = {"rejected": outage.rejected, "unknown": outage.unknown, "wrong": outage.wrong}
-    outcomes = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
     length = format_duration(max(1, round(outage.span.duration_ms / 1000)))
     text = f"{pluralize(outage.failed, 'request')} from {outage.clients} failed in {length}"
-    fields = {"clients": outage.clients, **counts, "first_ms": began_ms, "last_ms": ended_ms}
-    event = NodeEvent(at_ms, OPERATOR, 0, -began_ms, FAILURE_KIND, fields)
-    return TimelineRow(at_ms, f"{text}  ({outcomes})", [event], event)
+    outcomes = ", ".join(f"{count:,} {kind}" for kind, count in outage.load.failures.items())
+    return ClientRow(max([began_ms, *action_times_ms]), text, outcomes)
 
 
 def plain_row(group: Sequence[NodeEvent]) -> TimelineRow:
@@ -104,6 +141,9 @@ def _rows_of(
 ) -> list[TimelineRow]:
     if event_key(group[-1]) in final_deliveries:
         return [_caught_up_row(group)]
+    if group[0].kind == "was_stalled":
+        stalls = [event for event in group if event.kind == "was_stalled"]
+        return [plain_row(stalls)._replace(events=group)]
     down = [event for event in group if event.kind == "member_down"]
     others = [event for event in group if event.kind != "member_down"]
     return [plain_row(part) for part in (others, down) if part]

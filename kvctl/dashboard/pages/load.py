@@ -47,7 +47,7 @@ COLUMNS = (
 TOTAL = "total"
 NARRATED_HEIGHT_MIN = 22
 """Below this height, a demo gives the table's lines to the chart, unless it is autoscaling."""
-LINES_PER_HEADLINE = 4
+LINES_PER_HEADLINE = 3
 """The height of the chart's pane for each line of headlines."""
 AUTOSCALE_INTERVAL_MS = 2000
 
@@ -56,7 +56,8 @@ def load_table(context: RenderContext, table_width: int) -> tuple[list[Column], 
     """Return the columns, and a row for the cluster total and for each node.
 
     The plots in a column share one scale, which its heading states. The total has no plots, because
-    the chart shows it.
+    the chart shows it. While the chart has the clients' figures, the nodes' total is left out,
+    because it would seem to contradict them.
     """
     titles = [column.title for column in COLUMNS]
     widths = dict(zip(titles, column_widths(COLUMNS, table_width), strict=True))
@@ -68,7 +69,9 @@ def load_table(context: RenderContext, table_width: int) -> tuple[list[Column], 
     rates = {name: [bucket.ok for bucket in buckets[name]] for name in history}
     latencies = {name: [bucket.p99_ms for bucket in buckets[name]] for name in history}
     peak_rate, peak_ms = _trend_peaks(context, buckets, widths["TREND"])
-    rows = [_row(context, TOTAL, Cell(""), list(history.values()), ("", ""))]
+    rows = []
+    if not context.charted_runs:
+        rows.append(_row(context, TOTAL, Cell(""), list(history.values()), ("", "")))
     for name, index in context.node_indexes.items():
         if context.matches(name):
             symbol = node_marker(context, index, node_color(index))
@@ -107,7 +110,7 @@ def _row(
     summary = summarize_recent_load(histories, context.load_window)
     rate_trend, latency_trend = trends
     is_offline = name in context.offline
-    prefix = "~" if summary.is_estimate else ""
+    prefix = "~" if summary.total.is_estimate else ""
     rate = None if is_offline else summary.ok_per_s
 
     def failures(count: int, color: str) -> Cell:
@@ -122,8 +125,8 @@ def _row(
             Cell(name, DIM if is_offline else "bold"),
             UNKNOWN if rate is None else Cell(f"{prefix}{rate:.0f}"),
             Cell(rate_trend, symbol.style),
-            failures(summary.rejected, BAD),
-            failures(summary.unknown, WARN),
+            failures(summary.total.counts.rejected, BAD),
+            failures(summary.total.counts.unknown, WARN),
             Cell(_format_latency(summary.p50_ms)),
             Cell(_format_latency(summary.p99_ms)),
             Cell(latency_trend, symbol.style),
@@ -168,10 +171,12 @@ class LoadPage(Page):
         view = context.view
         columns, rows = load_table(context, self.table.size.width)
         self.table.show(columns, rows if view.nodes else [], "no nodes have responded yet")
-        period = f"cover the last {format_span(context.load_window.span_ms)}"
+        period = f"in the last {format_span(context.load_window.span_ms)}"
         if (since_ms := context.counted_since_ms) is not None:
-            period = f"are counted since {format_time_of_day(since_ms)}"
-        _set_title(self.table, f"by node (failed attempts {period}, and include retries)")
+            period = f"since {format_time_of_day(since_ms)}"
+        _set_title(
+            self.table, f"by node (failures {period}, counting retries; server-side latency)"
+        )
         pane = self.query_one("#autoscale", TextPane)
         status = None if view.autoscale is None else view.autoscale.status
         pane.display = status is not None
@@ -190,7 +195,7 @@ class LoadPage(Page):
         subject = f"requests from {name_clients(runs)}" if runs else "the nodes' responses"
         title = f"{subject} in the last {format_span(window.span_ms)}"
         histories = [node.load for node in context.view.nodes.values()]
-        if not runs and summarize_recent_load(histories, window).is_estimate:
+        if not runs and summarize_recent_load(histories, window).total.is_estimate:
             title += " (~ is an estimate for nodes of an older release)"
         _set_title(chart, title)
 

@@ -8,6 +8,8 @@ from rich.text import Text
 from textual.app import ComposeResult
 
 from kvctl.analysis.diagrams.space_time import (
+    ClientRow,
+    TimelineEntry,
     TimelineRow,
     column_nodes,
     diagram_header,
@@ -57,6 +59,8 @@ EVENTS_SHOWN_MAX = 500
 """Maximum number of rows."""
 TIME_WIDTH = 12
 DESCRIPTION_WIDTH_MIN = 40
+DETAILS_HEIGHT_MIN = 30
+"""The height of the terminal from which the selected event's details are shown by default."""
 
 _KINDS_BY_STYLE = {
     BAD: ("member_down", "hint_dropped", "fault_set", "copy_lost", FAILURE_KIND),
@@ -75,13 +79,15 @@ class TimelinePage(Page):
     NAME = "timeline"
     SUMMARY = "cluster events in a space-time diagram"
     KEYS = (
+        Key("up/down", "select", about="Select an event."),
         Key(
-            "up/down",
-            "select",
-            about="Select an event to see its vector clock and possible causes.",
+            "v",
+            "clock",
+            "toggle_details",
+            about="Show or hide the selected event's vector clock, possible causes and raw fields.",
         ),
-        Key("end", "follow", about="Jump to the newest event and follow new events."),
         Key("f", "show all", "fold", about="Show or hide routine and repeated events."),
+        Key("end", "follow", about="Jump to the newest event and follow new events."),
         Key(
             "E",
             "export",
@@ -97,16 +103,21 @@ class TimelinePage(Page):
     def __init__(self) -> None:
         super().__init__()
         self._last_context: RenderContext | None = None
-        self._entries: dict[str, TimelineRow] = {}
+        self._entries: dict[str, TimelineEntry] = {}
         """The content of each row, by row key."""
         self._rows: dict[tuple[str, int, str], Row] = {}
         """Cached rows by (key, event count, text), since most rows never change."""
         self._is_folded = True
+        self._wants_details: bool | None = None
+        """The user's choice, or None to decide by the height of the terminal."""
+        self._hidden = 0
+        """The number of routine events that have no row."""
         self._columns: tuple[str, ...] = ()
         """The nodes that have a column: current members, then former members."""
         self._row_inputs: tuple[object, ...] = ()
         """The inputs from which the current rows were built."""
         self._causal_index = CausalIndex(())
+        self._shown_title = Text()
 
     def compose(self) -> ComposeResult:
         yield panel("events", TailTable(id="events"))
@@ -119,14 +130,13 @@ class TimelinePage(Page):
     @property
     def selected_events(self) -> Sequence[NodeEvent]:
         """The events in the row under the cursor."""
-        entry = self._entries.get(self.table.cursor_key)
-        return entry.events if entry else ()
+        return _events_of(self._entries.get(self.table.cursor_key))
 
     @property
     def event(self) -> NodeEvent | None:
         """The event that the row under the cursor describes."""
         entry = self._entries.get(self.table.cursor_key)
-        if entry is None:
+        if not isinstance(entry, TimelineRow):
             return None
         # A row about several keys has the time of the first, but names the latest.
         return described_event(entry.events) if "key" in entry.anchor.fields else entry.anchor
@@ -135,27 +145,30 @@ class TimelinePage(Page):
     def cursor_node(self) -> str:
         """The node that the selected event refers to.
 
-        For a liveness event, this is the node that went up or down, and for an action, its target.
-        For any other event, it is the node that reported the event.
+        This is the node that went up or down or was late, or the target of an action. For any
+        other event, it is the node that reported the event.
         """
-        event = self.event
-        if event is None:
+        entry, event = self._entries.get(self.table.cursor_key), self.event
+        if not isinstance(entry, TimelineRow) or event is None:
             return ""
         if event.node == OPERATOR:
             return str(event.fields.get("member", ""))
-        return liveness_subject(event) or event.node
+        return entry.subject or liveness_subject(event) or event.node
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu that shows every event of the selected row in full."""
-        if not self.selected_events:
+        entry = self._entries.get(self.table.cursor_key)
+        if entry is None:
             return None
+        if isinstance(entry, ClientRow):
+            return Menu(entry.text, [entry.details], ())
         lines = [
             f"{format_local_time(event.at_ms)} {event.node} {format_event(event)}"
             for event in self.selected_events
         ]
         node = self.cursor_node
         choices = node_menu_items(context, node) if node in context.view.nodes else ()
-        return Menu(self._entries[self.table.cursor_key].text, lines, choices)
+        return Menu(entry.text, lines, choices)
 
     def paint(self, context: RenderContext) -> None:
         self._last_context = context
@@ -165,61 +178,77 @@ class TimelinePage(Page):
         if inputs != self._row_inputs:
             self._row_inputs = inputs
             self._show_events(context, outages)
-        self.query_one("#event", WrappedText).show(*self._detail_lines(context), layout=False)
+        if (title := self._title(context)) != self._shown_title:  # Setting it redraws the table.
+            self.table.border_title = self._shown_title = title
+        details = self.query_one("#event", WrappedText)
+        details.display = self._shows_details
+        details.show(*self._detail_lines(), layout=False)
+
+    @property
+    def _shows_details(self) -> bool:
+        is_tall = self.app.size.height >= DETAILS_HEIGHT_MIN
+        return is_tall if self._wants_details is None else self._wants_details
+
+    def _title(self, context: RenderContext) -> Text:
+        hidden = f" ({self._hidden} hidden; press f to show all)" if self._hidden else ""
+        title = link_advice(f"events{hidden}")
+        if missed := context.view.events_missed:
+            title.append(f"  {missed:,} not recorded", WARN)
+        if not self.table.follows:
+            title.append("  ").append(clickable(Text("paused (press End to resume)", WARN), "end"))
+        return title
 
     def _show_events(self, context: RenderContext, outages: Sequence[Incident]) -> None:
         events, table = sort_causally(context.view.events), self.table
         self._columns = column_nodes(context.view.nodes, events)
         self._causal_index = CausalIndex(events)
         if self._is_folded:
-            entries = folded_rows([event for event in events if not is_routine(event)], outages)
-            hidden = sum(_matches_filter(context, event) for event in filter(is_routine, events))
+            notable = [event for event in events if not is_routine(event)]
+            entries = folded_rows(notable, outages, context.view.nodes)
+            routine = filter(is_routine, events)
+            self._hidden = sum(_matches_filter(context, event) for event in routine)
         else:
-            entries, hidden = [plain_row([event]) for event in events], 0
+            entries, self._hidden = [plain_row([event]) for event in events], 0
         entries = list(_filter_entries(context, entries))[-EVENTS_SHOWN_MAX:]
-        table.border_title = (
-            link_advice(f"events ({hidden} hidden; press f to show all)") if hidden else "events"
-        )
-        self._entries = {_key(entry.events[0]): entry for entry in entries}
+        self._entries = {_key(entry): entry for entry in entries}
         width = _column_width(self._columns, table.size.width)
         columns = _columns(self._columns, width)
         cached = self._rows if columns == table.columns else {}
         self._rows = {}
         for key, entry in self._entries.items():
-            version = key, len(entry.events), entry.text
+            version = key, len(_events_of(entry)), entry.text
             self._rows[version] = cached.get(version) or _row(
                 context, key, entry, self._columns, width
             )
         rows = tuple(self._rows.values())
         table.show(columns, rows, context.empty_message("no events yet"))
 
-    def _detail_lines(self, context: RenderContext) -> list[Text]:
-        event = self.event
+    def _detail_lines(self) -> list[Text]:
+        entry, event = self._entries.get(self.table.cursor_key), self.event
+        if isinstance(entry, ClientRow):
+            return [Text(f"counted by the clients: {entry.details}")]
         if event is None:
             return []
         heading = Text(f"{format_local_time(event.at_ms)} {event.node} {event.kind}", "bold")
         generation = "" if event.node == OPERATOR else f"generation {event.generation}, "
-        origin = "counted by the clients" if event.seq < 0 else f"{generation}event {event.seq}"
-        heading = Text.assemble(heading, (f"  {origin}", DIM))
+        heading = Text.assemble(heading, (f"  {generation}event {event.seq}", DIM))
         if len(group := self.selected_events) > 1:
             span = format_age(max(0, group[-1].at_ms - group[0].at_ms))
             heading.append(f"  (1 of {len(group)} in {span})", DIM)
-        if not self.table.follows:
-            heading.append("  ").append(
-                clickable(Text("paused (press End to resume)", WARN), "end")
-            )
         text = Text.assemble(("CLOCK ", DIM), format_trace_clock(event.clock) or "unknown")
         causes = self._causal_index.direct_causes(event) if own_count(event) else []
         if causes:
             labels = (f"{cause.node} {cause.kind} (event {cause.seq})" for cause in causes)
             text.append("  AFTER ", DIM).append(", ".join(labels))
-        if context.view.events_missed:
-            text.append(f"  {pluralize(context.view.events_missed, 'event')} not recorded", WARN)
         return [heading, text, Text(format_fields(event.fields))]
 
     def action_fold(self) -> None:
         """Toggle folding, which groups related events and hides routine ones."""
         self._is_folded = not self._is_folded
+
+    def action_toggle_details(self) -> None:
+        """Show or hide the raw details of the selected event."""
+        self._wants_details = not self._shows_details
 
     def action_export(self) -> None:
         """Export the rows to the working directory as text and SVG, and their events for ShiViz."""
@@ -230,7 +259,7 @@ class TimelinePage(Page):
             self.show_message("the web dashboard cannot save files")
             return
         nodes, entries = self._columns, list(self._entries.values())
-        events = sort_causally(event for entry in entries for event in entry.events)
+        events = sort_causally(event for entry in entries for event in _events_of(entry))
         colors = [_column_color(self._last_context, name) for name in nodes]
         details = {event_key(event): format_fields(event.fields) for event in events}
         texts = {
@@ -250,7 +279,14 @@ class TimelinePage(Page):
             self.show_message(message, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")
 
 
-def _key(event: NodeEvent) -> str:
+def _events_of(entry: TimelineEntry | None) -> Sequence[NodeEvent]:
+    return entry.events if isinstance(entry, TimelineRow) else ()
+
+
+def _key(entry: TimelineEntry) -> str:
+    if isinstance(entry, ClientRow):
+        return f"clients {entry.at_ms}"
+    event = entry.events[0]
     return f"{event.node} {event.generation} {event.seq}"
 
 
@@ -261,15 +297,16 @@ def _matches_filter(context: RenderContext, event: NodeEvent) -> bool:
 
 
 def _filter_entries(
-    context: RenderContext, entries: Iterable[TimelineRow]
-) -> Iterator[TimelineRow]:
+    context: RenderContext, entries: Iterable[TimelineEntry]
+) -> Iterator[TimelineEntry]:
     """Yield the rows that match the filter, or have an event that does.
 
     A row about several keys is narrowed to its matching events. Any other row keeps its totals.
     """
     for entry in entries:
-        matching = [event for event in entry.events if _matches_filter(context, event)]
-        if 0 < len(matching) < len(entry.events) and "key" in entry.anchor.fields:
+        events = _events_of(entry)
+        matching = [event for event in events if _matches_filter(context, event)]
+        if 0 < len(matching) < len(events) and "key" in events[0].fields:
             yield plain_row(matching)
         elif matching or context.matches(entry.text):
             yield entry
@@ -316,14 +353,17 @@ def _column_color(context: RenderContext, name: str) -> str:
 def _row(
     context: RenderContext,
     key: str,
-    entry: TimelineRow,
+    entry: TimelineEntry,
     nodes: tuple[str, ...],
     column_width: int,
 ) -> Row:
-    event, style = entry.anchor, DIM if entry.is_minor else _group_style(entry.events)
-    if event.kind in INTERVENTION_KINDS:
-        style = f"bold {style}"
-    link_color = _column_color(context, event.node)
+    reporter, style = "", f"bold {BAD}"
+    if isinstance(entry, TimelineRow):
+        reporter = "" if entry.anchor.node == OPERATOR else entry.anchor.node
+        style = DIM if entry.is_minor else _group_style(entry.events)
+        if entry.anchor.kind in INTERVENTION_KINDS:
+            style = f"bold {style}"
+    link_color = _column_color(context, reporter)
     parts = [
         part
         for name in nodes
@@ -333,9 +373,9 @@ def _row(
         key,
         (
             Cell(format_local_time(entry.at_ms), DIM),
-            Cell(diagram_row(entry.events, nodes, column_width), parts=tuple(parts))
+            Cell(diagram_row(entry, nodes, column_width), parts=tuple(parts))
             if column_width
-            else Cell("" if event.node == OPERATOR else event.node, link_color),
+            else Cell(reporter, link_color),
             Cell(entry.text, style),
         ),
     )

@@ -6,8 +6,8 @@
           └──┴ 12:00:15 ────┴ 12:00:30 ───
                 ▲ kill n2  ▲ kill n3
 
-Each outcome has its own plot. A client retries a failed request on other nodes, so a sum of a
-node's successes and failures would mean nothing.
+Successes and failures are not stacked. A client retries a failed request on other nodes, so their
+sum would mean nothing for a node.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ from typing import NamedTuple
 
 from rich.text import Text
 
+from kvctl.analysis.cluster_view.snapshot import LoadSample
 from kvctl.dashboard.charts.area_chart import area_chart
 from kvctl.dashboard.charts.line_chart import axis_top, line_chart
 from kvctl.dashboard.charts.sparkline import sparkline
 from kvctl.dashboard.model.throughput_history import (
     Histories,
+    LoadBucket,
     Window,
     bucket_load,
-    samples_in,
     summarize_recent_load,
 )
 from kvctl.dashboard.render_context import RenderContext
@@ -42,7 +43,8 @@ SPACED_HEIGHT = 4
 BURST_FACTOR, STEADY_FACTOR = 4, 1.5
 """In multiples of the usual rate: the smallest burst, and what the scale covers despite one."""
 RARE_FRACTION = 0.05
-"""Failures whose peak is below this fraction of their scale get only one line."""
+"""Failures whose peak is below this fraction of their scale get no spare lines."""
+FAILURE_COLORS = {"rejected": BAD, "unknown": WARN, "wrong": PARTITIONED}
 
 
 def _format_rate(rate: float) -> str:
@@ -58,22 +60,24 @@ class _Plot(NamedTuple):
 
     values: Sequence[float | None]
     top: float
-    color: str
-    legend: tuple[str, str]
-    """A label, and its continuation if the plot has a second line."""
+    colors: Sequence[str]
+    """The color of each column."""
+    legend: Sequence[Text]
+    """The lines beside the plot, most important first."""
     weight: int
     """The plot's share of the height."""
     is_latency: bool = False
+    height_min: int = 1
 
 
 class _Series(NamedTuple):
-    """The samples in a chart, and the words for what they count."""
+    """The samples in a chart."""
 
     histories: Histories
     scaling: Histories
     """The samples that the scales must cover, which exclude a preload or a cleanup."""
-    successes: str
-    failures: str
+    is_measured: bool
+    """Whether these are the clients' requests, rather than the attempts that reached the nodes."""
     is_partial: bool = False
     """Whether a run has stopped reporting, so that the current rate is a lower bound."""
 
@@ -90,21 +94,20 @@ def chart_lines(context: RenderContext, size: tuple[int, int], node: str = "") -
     labels = axis_labels(context.incident_marks, window, plot_width)
     guides = [label.column for label in labels]
     view, runs = context.view, () if node else context.charted_runs
-    by_node = [view.nodes[name].load for name in ([node] if node else view.nodes)]
     if runs:
         by_run = [run.samples for run in runs]
         is_partial = any(run.is_silent(window.end_ms) and not run.is_in_setup for run in runs)
-        series = _Series(by_run, by_run, "requests", "requests", is_partial)
+        series = _Series(by_run, by_run, is_measured=True, is_partial=is_partial)
     else:
-        series = _Series(by_node, list(map(view.without_setup, by_node)), "responses", "attempts")
+        by_node = [view.nodes[name].load for name in ([node] if node else view.nodes)]
+        series = _Series(by_node, list(map(view.without_setup, by_node)), is_measured=False)
     plots = _outcome_plots(series, window, plot_width, guides)
-    if runs:
-        plots += _attempt_plots(by_node, window, plot_width)
-    footer = label_lines(labels, width - SCALE_WIDTH, max(1, (height - len(plots)) // 2))
+    spare = height - sum(plot.height_min for plot in plots)
+    footer = label_lines(labels, width - SCALE_WIDTH, max(1, spare // 2))
     room = height - 1 - max(1, len(footer))
     plots = plots[:room]
     gap = 1 if room >= SPACED_HEIGHT * len(plots) else 0
-    spacer = Text(" " * SCALE_WIDTH) + with_guides(" " * plot_width, guides, "")
+    spacer = Text(" " * SCALE_WIDTH) + with_guides(" " * plot_width, guides, [""] * plot_width)
     lines = []
     for plot, rows in zip(plots, _share_height(plots, room - gap * len(plots)), strict=True):
         lines += [spacer] * gap + _plot_lines(plot, rows, guides)
@@ -118,32 +121,58 @@ def chart_lines(context: RenderContext, size: tuple[int, int], node: str = "") -
 def _outcome_plots(
     series: _Series, window: Window, width: int, guides: Collection[int]
 ) -> list[_Plot]:
-    """Return the plots of the successes, of each kind of failure that occurred, and of latency."""
+    """Return the plots of the successes, the failures and the latency."""
     buckets = bucket_load(series.histories, window, width)
     is_filtered = list(map(len, series.scaling)) != list(map(len, series.histories))
     scaling = bucket_load(series.scaling, window, width) if is_filtered else buckets
-    ok, rejected, unknown, p99_ms, wrong = zip(*buckets, strict=True)
     summary = summarize_recent_load(series.histories, window)
-    prefix = "~" if summary.is_estimate else ""
+    noun = "requests" if series.is_measured else "responses"
+    prefix = "~" if summary.total.is_estimate else ""
     rate = "-" if summary.ok_per_s is None else prefix + _format_rate(summary.ok_per_s)
     steady = _without_bursts([bucket.ok for bucket in scaling], guides)
     is_lower_bound = series.is_partial and summary.ok_per_s is not None
-    legend = (f"{rate} ok", "or more" if is_lower_bound else series.successes)
-    plots = [_Plot(ok, _scale_top(steady), OK, legend, weight=6)]
-    for name, values, total, color in (
-        ("rejected", rejected, summary.rejected, BAD),
-        ("unknown", unknown, summary.unknown, WARN),
-        ("wrong", wrong, summary.wrong, PARTITIONED),
-    ):
-        if total:
-            top = _scale_top(values, steady)  # On its own scale, one failure would fill the plot.
-            legend = (f"{prefix}{_format_total(total)} {name}", series.failures)
-            weight = 0 if peak_of(values) < RARE_FRACTION * top else 4
-            plots.append(_Plot(values, top, color, legend, weight))
+    legend = _legend(f"{rate} ok", OK, "or more" if is_lower_bound else noun)
+    ok = [bucket.ok for bucket in buckets]
+    plots = [_Plot(ok, _scale_top(steady), [OK] * width, legend, weight=6)]
+    if summary.total.failed or series.is_measured:
+        plots.append(_failure_plot(buckets, summary.total, steady, series.is_measured))
     p99 = "-" if summary.p99_ms is None else format_latency(summary.p99_ms)
-    legend = (f"p99 {p99}", f"of ok {series.successes}")
+    legend = _legend(f"p99 {p99}", INFO, f"of ok {noun}")
     top = axis_top(peak_of(bucket.p99_ms for bucket in scaling))
-    return [*plots, _Plot(p99_ms, top, INFO, legend, weight=3, is_latency=True)]
+    p99_ms = [bucket.p99_ms for bucket in buckets]
+    return [*plots, _Plot(p99_ms, top, [INFO] * width, legend, weight=3, is_latency=True)]
+
+
+def _failure_plot(
+    buckets: Sequence[LoadBucket], total: LoadSample, successes: Sequence[float], is_measured: bool
+) -> _Plot:
+    """Return the plot of all failures, with a line in its legend for each kind."""
+    values = [bucket.failed for bucket in buckets]
+    top = _scale_top(values, successes)  # On its own scale, one failure would fill the plot.
+    prefix = "~" if total.is_estimate else ""
+    legend = [
+        Text(f"{prefix}{_format_total(count)} {kind}", f"bold {FAILURE_COLORS[kind]}")
+        for kind, count in total.failures.items()
+    ] or [Text("0 failed", DIM)]
+    return _Plot(
+        values,
+        top,
+        list(map(_failure_color, buckets)),
+        [*legend, Text("requests" if is_measured else "attempts", DIM)],
+        weight=0 if peak_of(values) < RARE_FRACTION * top else 4,
+        height_min=len(legend),
+    )
+
+
+def _failure_color(bucket: LoadBucket) -> str:
+    """Return the color of the most frequent kind, except that no wrong response is ever hidden."""
+    rates = bucket.failures
+    kind = "wrong" if "wrong" in rates else max(rates, key=rates.__getitem__, default="rejected")
+    return FAILURE_COLORS[kind]
+
+
+def _legend(figure: str, color: str, note: str) -> list[Text]:
+    return [Text(figure, f"bold {color}"), Text(note, DIM)]
 
 
 def _without_bursts(rates: Sequence[float | None], guides: Collection[int]) -> list[float]:
@@ -161,19 +190,6 @@ def _without_bursts(rates: Sequence[float | None], guides: Collection[int]) -> l
     return [rate for rate in busy if rate <= STEADY_FACTOR * usual]
 
 
-def _attempt_plots(by_node: Histories, window: Window, width: int) -> list[_Plot]:
-    """Return a plot of the attempts that failed at the nodes, which other clients may have sent."""
-    total = sum(sample.failed for sample in samples_in(by_node, window))
-    if not total:
-        return []
-    values = [
-        None if bucket.rejected is None else bucket.rejected + (bucket.unknown or 0.0)
-        for bucket in bucket_load(by_node, window, width)
-    ]
-    legend = (f"{_format_total(total)} at nodes", "failed attempts")
-    return [_Plot(values, _scale_top(values), DIM, legend, weight=2)]
-
-
 def _scale_top(*series: Iterable[float | None]) -> float:
     return axis_top(max(1.0, peak_of(*series) * PLOT_HEADROOM))
 
@@ -183,9 +199,11 @@ def _format_total(count: int) -> str:
 
 
 def _share_height(plots: Sequence[_Plot], height: int) -> list[int]:
-    """Give each plot one line, and divide the remaining lines by weight."""
-    heights = [1] * len(plots)
-    for _ in range(height - len(plots)):
+    """Give each plot its minimum height if that fits, and divide the remaining lines by weight."""
+    heights = [plot.height_min for plot in plots]
+    if sum(heights) > height:
+        heights = [1] * len(plots)
+    for _ in range(height - sum(heights)):
         claims = [plot.weight / (rows + 1) for plot, rows in zip(plots, heights, strict=True)]
         heights[claims.index(max(claims))] += 1
     return heights
@@ -199,16 +217,15 @@ def _plot_lines(plot: _Plot, height: int, guides: Collection[int]) -> list[Text]
     else:
         rows = area_chart(plot.values, height, plot.top)
         top = _format_rate(plot.top)
-    ticks = {height - 1: "0 ┤", 0: f"{top} ┤"}
-    middle = (height - 1) // 2
-    legend = {
-        middle: Text(f" {plot.legend[0]}", f"bold {plot.color}"),
-        middle + 1: Text(f" {plot.legend[1]}", DIM),
-    }
+    ticks = {height - 1: "0 ┤"}
+    if height > 1 or any(plot.values):  # Otherwise, the top would seem to label the zero line.
+        ticks[0] = f"{top} ┤"
+    first = max(0, (height - plot.height_min) // 2)
+    legend = {index: Text(" ") + line for index, line in enumerate(plot.legend, first)}
     return [
         Text.assemble(
             (ticks.get(index, SEPARATOR).rjust(SCALE_WIDTH), DIM),
-            with_guides(row, guides, plot.color),
+            with_guides(row, guides, plot.colors),
             legend.get(index, ""),
         )
         for index, row in enumerate(rows)

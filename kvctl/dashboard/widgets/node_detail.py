@@ -137,7 +137,7 @@ def _format_operations(context: RenderContext, node: NodeView) -> str:
     buckets = bucket_load([node.load], window, TREND_WIDTH)
     rates = sparkline([bucket.ok for bucket in buckets], TREND_WIDTH)
     latencies = sparkline([bucket.p99_ms for bucket in buckets], TREND_WIDTH)
-    prefix = "~" if summary.is_estimate else ""
+    prefix = "~" if summary.total.is_estimate else ""
     rate = "-" if summary.ok_per_s is None else f"{prefix}{summary.ok_per_s:.0f}/s ok"
     latency = "-" if summary.p99_ms is None else format_latency(summary.p99_ms)
     return f"{rate} {rates}  p99 {latency} {latencies}"

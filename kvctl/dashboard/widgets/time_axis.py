@@ -11,6 +11,7 @@ import math
 import time
 from collections.abc import Collection, Iterable, Sequence
 from itertools import groupby
+from operator import itemgetter
 from typing import NamedTuple
 
 from rich.text import Text
@@ -99,12 +100,14 @@ def _within_width(label: Label, width: int) -> Label:
     return label
 
 
-def with_guides(row: str, columns: Collection[int], color: str) -> Text:
-    """Color a row of a plot, and draw a vertical guide through the blank cells of `columns`."""
+def with_guides(row: str, columns: Collection[int], colors: Sequence[str]) -> Text:
+    """Color each cell of a plot's row, and draw a guide through the blank cells of `columns`."""
     cells = list(row)
     for column in columns:
         if cells[column] in (" ", ZERO):
             cells[column] = GUIDE
-    text = Text("".join(cells), color)
+    text = Text()
+    for color, run in groupby(zip(colors, cells, strict=True), itemgetter(0)):
+        text.append("".join(cell for _, cell in run), color)
     text.highlight_regex(f"[{ZERO}{GUIDE}]+", FAINT)
     return text

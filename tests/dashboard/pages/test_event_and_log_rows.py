@@ -83,17 +83,19 @@ def test_the_details_of_an_event_tell_its_causes_and_what_is_unknown() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         app = dashboard.app
         await dashboard.press("6")
-        details = app.page.query_one("#event")
-        assert details.plain.splitlines()[1] == "CLOCK unknown" and "paused" not in details.plain
+        assert "CLOCK" not in dashboard.text, "a short terminal shows them only on request"
+        await dashboard.press("v")
+        assert "CLOCK unknown" in dashboard.text and "paused" not in dashboard.text
         app.monitor.replace(replace(app.view, events_missed=7))
         await dashboard.press("home", "down")
-        heading, clock, fields = details.plain.splitlines()
-        assert re.search(r"n1 member_alive +generation 1, event 1 +paused", heading)
-        assert re.search(r"AFTER n3 node_started \(event 1\) +7 events not recorded$", clock)
-        assert "n3" in fields
-        assert dashboard.style_of("paused").color == dashboard.style_of("7 events").color
+        heading, clock, fields = app.page.query_one("#event").plain.splitlines()
+        assert re.search(r"n1 member_alive +generation 1, event 1$", heading)
+        assert clock.endswith("AFTER n3 node_started (event 1)") and "n3" in fields
+        await dashboard.press("v")
+        assert "CLOCK" not in dashboard.text
+        assert dashboard.style_of("paused").color == dashboard.style_of("7 not recorded").color
 
-    run_dashboard(scenario, *all_up(), *sample_events(), without_clock, size=(100, 20))
+    run_dashboard(scenario, *all_up(), *sample_events(), without_clock, size=(100, 29))
 
 
 def test_the_timeline_names_the_node_if_there_is_no_room_for_a_diagram() -> None:

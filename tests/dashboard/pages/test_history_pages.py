@@ -75,10 +75,7 @@ def test_timeline_shows_causal_predecessors_and_filters_by_text() -> None:
 def test_table_follows_the_newest_row_unless_scrolled_back(page: str) -> None:
     def events(first: int, last: int) -> list[NodeEvent]:
         at = range(first, last)
-        return [
-            event("n1", number, "was_stalled", at_ms=NOW_MS + number, stalled_ms=number)
-            for number in at
-        ]
+        return [event("n1", number, "gain_finished", at_ms=NOW_MS + number) for number in at]
 
     def lines(first: int, last: int) -> list[LogLine]:
         at = "2026-01-01T10:00:01.000Z"

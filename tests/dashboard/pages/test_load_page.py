@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from kvctl.analysis.cluster_view.observation import AutoscaleReport
@@ -64,15 +66,22 @@ def test_a_demo_on_a_small_screen_gives_the_entire_page_to_the_chart() -> None:
     run_dashboard(scenario, *load.observations, size=(80, 24), narration=narration)
 
 
-def test_the_chart_and_the_timeline_say_whose_requests_failed() -> None:
+def test_the_chart_and_the_timeline_say_whose_requests_failed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
     load = ScriptedLoad().clients(T={"rejected": 2, "unknown": 1}).run(5, n1=IDLE, n2=IDLE, n3=IDLE)
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("8")
         for text in ("requests from T in the last 30s", "15 requests from T failed", "10 rejected"):
             assert text in dashboard.text
-        await dashboard.press("6")
+        assert [row.key for row in dashboard.app.page.table.rows] == ["n1", "n2", "n3"]
+        await dashboard.press("6", "v")
         assert "15 requests from T failed in 5s" in dashboard.text
-        assert "counted by the clients" in dashboard.text
+        assert "counted by the clients: 10 rejected, 5 unknown" in dashboard.text
+        await dashboard.press("v", "E", "enter")
+        assert "10 rejected, 5 unknown" in dashboard.text, "the menu has them too"
 
     run_dashboard(scenario, *load.observations, size=(80, 24), clock=lambda: load.now_ms)
+    assert "15 requests from T failed" in Path("kvctl-timeline-demo.svg").read_text()

@@ -157,7 +157,8 @@ def test_resumed_node_suspects_no_peer_and_is_marked_up(paused_s):
         assert kinds[-2:] == ["member_refuted", "member_alive"]
         assert set(kinds[:-2]) <= {"member_suspected"}
     assert "n2" not in [source for source, _ in event_pairs(cluster, "member_suspected")]
-    assert [fields for source, kind, fields in cluster.events if kind == "was_stalled"]
+    stalls = [fields for _, kind, fields in cluster.events if kind == "was_stalled"]
+    assert stalls and all(stall["commit_ms"] == 0 for stall in stalls), "the disk is not to blame"
 
 
 @pytest.mark.ci

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
+from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.progress import Phase, Snapshot
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.errors import KvctlError
@@ -58,6 +60,26 @@ def test_the_rows_tell_the_workload_from_the_preload_and_the_verification(run: R
         (3000, 3500, True, 0, 50),
         (3500, 5000, False, 0, 0),
     ]
+
+
+def test_a_row_has_each_figure_of_its_interval_under_the_name_in_recordings(run: Run) -> None:
+    latencies, ages = LatencyHistogram(), LatencyHistogram()
+    latencies.record(0.02)
+    ages.record(0.7)
+    counts = {"reads": 5, "rejected": 2, "indeterminate": 3, "wrong": 4}
+    with run.publisher.following(lambda: run.totals):
+        run.tick(1, elapsed_s=1, reads=1, rejected=1, indeterminate=1, wrong=1)
+        run.tick(2, elapsed_s=2, histogram=latencies, waiting_ages=ages, **counts)
+    row = json.loads(run.path.read_text().splitlines()[-1])
+    expected = {
+        "ok": 4,
+        "rejected": 1,
+        "unknown": 2,
+        "wrong": 3,
+        "p99_ms": 20,
+        "oldest_waiting_ms": 700,
+    }
+    assert {name: row[name] for name in expected} == pytest.approx(expected, rel=0.05)
 
 
 def test_a_suspension_leaves_a_gap_and_loses_no_failure(run: Run) -> None:

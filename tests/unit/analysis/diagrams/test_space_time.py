@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kvctl.analysis.diagrams.space_time import (
+    ClientRow,
     TimelineRow,
     column_nodes,
     diagram_row,
@@ -41,14 +42,22 @@ def make_event(node: str, kind: str = "member_down", **fields: object) -> NodeEv
 def test_event_is_drawn_in_its_node_column_and_linked_to_its_subject(
     events: list[NodeEvent], row: str
 ) -> None:
-    assert diagram_row(events, NAMES, 3) == row
+    assert diagram_row(TimelineRow(0, "", events, events[0]), NAMES, 3) == row
+
+
+def test_a_row_can_name_its_subject_and_a_row_of_the_clients_has_no_markers() -> None:
+    events = [make_event("n1", peer="n2"), make_event("n2", peer="n3")]
+    about_n2 = TimelineRow(0, "", events, events[0], subject="n2")
+    assert diagram_row(about_n2, NAMES, 2) == "●╌◇ │ │ │ "
+    assert diagram_row(ClientRow(0, "", ""), NAMES, 2) == "│ │ │ │ │ "
 
 
 def test_removed_nodes_get_columns_after_the_members() -> None:
     events = [make_event("n10"), make_event("n9", member="n2"), make_event("n2"), make_event("n9")]
     nodes = column_nodes(NAMES, events)
     assert nodes == (*NAMES, "n9", "n10")
-    assert diagram_row([events[1]], nodes, 2) == "│ ◇╌┼╌┼╌┼╌● │ "
+    row = TimelineRow(0, "", [events[1]], events[1])
+    assert diagram_row(row, nodes, 2) == "│ ◇╌┼╌┼╌┼╌● │ "
 
 
 def test_text_has_one_line_per_event_with_details() -> None:

@@ -49,7 +49,7 @@ def summary(load: ScriptedLoad) -> LoadSummary:
 def test_an_outage_has_no_successes_and_no_latency() -> None:
     found = buckets(outage(), 30)
     assert [bucket.ok for bucket in found] == [300] * 15 + [0] * 10 + [300] * 5
-    assert [bucket.rejected for bucket in found] == [0] * 15 + [300] * 10 + [0] * 5
+    assert [bucket.failed for bucket in found] == [0] * 15 + [300] * 10 + [0] * 5
     assert all((bucket.p99_ms is None) == (bucket.ok == 0) for bucket in found)
 
 
@@ -76,7 +76,7 @@ def test_a_time_without_responses_is_a_gap_and_idleness_is_zero(state: ProcessSt
 
 def test_the_counts_of_a_slow_node_are_spread_over_the_polls_that_it_missed() -> None:
     load = ScriptedLoad().run(2, n1=ProcessStatus.RUNNING).run(1, n1=REJECTING)
-    assert [bucket.rejected for bucket in buckets(load, 3)] == pytest.approx([100] * 3)
+    assert [bucket.failed for bucket in buckets(load, 3)] == pytest.approx([100] * 3)
 
 
 def test_the_rate_does_not_dip_while_a_poll_is_in_flight() -> None:
@@ -92,8 +92,8 @@ def test_percentiles_combine_the_histograms_of_the_nodes() -> None:
 
 def test_failures_stay_in_the_window_for_five_minutes() -> None:
     load = ScriptedLoad().run(10, n1=REJECTING).run(285, n1=SERVING)
-    assert summary(load).rejected == 3000
-    assert summary(load.run(15, n1=SERVING)).rejected == 0
+    assert summary(load).total.failed == 3000
+    assert summary(load.run(15, n1=SERVING)).total.failed == 0
     assert load.context().load_window.span_ms == 120_000
 
 
@@ -111,7 +111,8 @@ def test_an_older_node_is_estimated(sampled: list[str], expected: tuple[int, int
     rows = tuple(replace(put_observation("k", at_ms), outcome=outcome) for outcome in sampled)
     view = view_after(*all_up(), replace(node_response("n1", at_ms), operations=rows, answered=300))
     found = summarize_recent_load([view.nodes["n1"].load], Window(at_ms, 30_000))
-    assert found.is_estimate and (found.ok_per_s, found.rejected, found.unknown) == expected
+    counts = found.total.counts
+    assert found.total.is_estimate and (found.ok_per_s, counts.rejected, counts.unknown) == expected
     assert found.p99_ms == (pytest.approx(3, abs=0.1) if found.ok_per_s else None)
 
 

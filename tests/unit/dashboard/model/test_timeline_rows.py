@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.failure_periods import Span
+from kvctl.analysis.cluster_view.snapshot import LoadSample
+from kvctl.analysis.diagrams.space_time import ClientRow
 from kvctl.analysis.happened_before import sort_causally
 from kvctl.analysis.incidents import Incident
 from kvctl.dashboard.model.timeline_rows import folded_rows
+from kvctl_node.protocol.request_counts import RequestCounts
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 from tests.unit.analysis.incidents import History, to_ms, two_kills
 
@@ -32,12 +34,68 @@ def test_cause_detection_impact_and_recovery_each_have_a_row_with_their_own_time
 
 
 def test_the_clients_row_follows_the_fault_within_its_first_second() -> None:
-    outage = Incident(Span(to_ms(10) - 400, to_ms(20)), rejected=990, unknown=10, clients="bench")
-    texts = [row.text for row in folded_rows(sort_causally(two_kills().events), [outage])]
-    assert texts[4:7] == [
+    load = LoadSample(to_ms(10) - 400, to_ms(20), RequestCounts(rejected=990, unknown=10))
+    found = folded_rows(sort_causally(two_kills().events), [Incident(load, clients="bench")])
+    assert [row.text for row in found[4:7]] == [
         "operator killed n3",
-        "1,000 requests from bench failed in 10s  (990 rejected, 10 unknown)",
-        "3,000 attempts failed in 10s: no quorum  (3,000 rejected)",
+        "1,000 requests from bench failed in 10s",
+        "cause: no quorum  (3,000 attempts at the nodes, counting retries)",
+    ]
+    assert found[5] == ClientRow(to_ms(10), found[5].text, "990 rejected, 10 unknown")
+
+
+def test_attempts_that_outlast_the_clients_failures_keep_their_own_length() -> None:
+    load = LoadSample(to_ms(10), to_ms(12), RequestCounts(rejected=5))
+    found = folded_rows(sort_causally(two_kills().events), [Incident(load, clients="T")])
+    assert found[6].text.startswith("3,000 attempts failed in 10s")
+
+
+@pytest.mark.parametrize(
+    ("commit_ms", "expected"),
+    [
+        ({"commit_ms": 3000}, "n2 has a slow disk: commits take 3s  (stalled 4 times)"),
+        ({"commit_ms": 2}, "n2 was stalled 4 times, for up to 12s"),
+        ({}, "n2 was stalled 4 times, for up to 12s"),
+    ],
+)
+def test_repeated_stalls_share_a_row_that_names_a_reported_disk(
+    commit_ms: dict[str, int], expected: str
+) -> None:
+    history = History()
+    history.add("n2", 3, "was_stalled", stalled_ms=3100)
+    history.add("n1", 4, "was_stalled", stalled_ms=2600, commit_ms=1)
+    for at_s, stalled_ms in ((7, 3500), (19, 12_000), (22, 3000), (60, 9000)):
+        history.add("n2", at_s, "was_stalled", stalled_ms=stalled_ms, **commit_ms)
+    assert rows(history) == [
+        (3, expected),
+        (4, "n1 was stalled for 2600 ms"),
+        (60, "n2 was stalled for 9000 ms"),
+    ]
+
+
+def test_the_row_of_repeated_stalls_absorbs_their_suspicions_but_no_verdict() -> None:
+    history = History()
+    for at_s in (1, 11, 16, 21, 26, 41):
+        history.add("n1", at_s, "member_suspected", member="n2", because="silent")
+        if at_s == 21:
+            history.add("n1", at_s, "member_down", member="n2")
+        if 10 < at_s < 40:
+            history.add("n1", at_s, "hint_stored", target="n2", count=1, writes=1, queued=1)
+            history.add("n2", at_s + 2, "was_stalled", stalled_ms=3000, commit_ms=3000)
+        history.add("n1", at_s + 3, "member_alive", member="n2")
+    assert [(at_s, text.partition(":")[0]) for at_s, text in rows(history)] == [
+        (1, "n1 marked n2 suspect"),
+        (4, "n1 marked n2 up"),
+        (11, "n1 marked n2 suspect"),
+        (11, "n1 stored 2 hints for n2 (1 pending)"),
+        (13, "n2 has a slow disk"),
+        (14, "n1 marked n2 up"),
+        (21, "n1 marked n2 suspect"),
+        (21, "n1 marked n2 down"),
+        (21, "n1 stored 2 hints for n2 (1 pending)"),
+        (24, "n1 marked n2 up"),
+        (41, "n1 marked n2 suspect"),
+        (44, "n1 marked n2 up"),
     ]
 
 
@@ -46,7 +104,7 @@ def test_the_backlog_of_a_pause_is_a_minor_row() -> None:
     history.add("n1", 20, "was_stalled", stalled_ms=15_000)
     history.fail("n1", 20, 21, rejected=700, cause="deadline exceeded")
     (row,) = [row for row in folded_rows(history.events) if row.is_minor]
-    assert row.text == "700 attempts expired while a node was paused"
+    assert row.text == "700 attempts expired while a node was stalled"
 
 
 def test_a_period_adds_up_all_nodes_and_ends_after_a_pause() -> None:
@@ -98,7 +156,7 @@ def test_read_repairs_share_a_row_but_successive_quorum_changes_do_not() -> None
 
 
 @pytest.mark.parametrize(
-    "kind", ["requests_failed", "fault_set", "fault_lifted", "operator_killed"]
+    "kind", ["requests_failed", "fault_set", "fault_lifted", "operator_killed", "peer_late"]
 )
 def test_a_malformed_event_gets_a_printable_row(kind: str) -> None:
     history = History()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from itertools import product
 
+from rich.console import Console
+
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.load_chart import chart_lines
 from kvctl_node.protocol.request_counts import RequestCounts
@@ -73,17 +75,34 @@ def test_an_idle_chart_does_not_change() -> None:
     assert chart(load.run(7, n1=IDLE, n2=IDLE, n3=IDLE).context()) == before
 
 
-def test_the_clients_add_up_and_the_failed_attempts_of_the_nodes_remain() -> None:
-    load = ScriptedLoad().clients(a=HEALTHY, b={"ok": 50, "wrong": 1, "p99_ms": 8})
-    text = "\n".join(chart(load.run(9, n1=served(999), n2=REJECTING).context(), height=12))
-    for legend in ("150/s ok", "9 wrong", "2,700 at nodes", "p99 8.0ms"):
-        assert legend in text
+def test_the_clients_add_up_in_three_plots_without_the_counts_of_the_nodes() -> None:
+    load = ScriptedLoad().clients(a=HEALTHY, b={"ok": 50, "p99_ms": 8})
+    lines = chart(load.run(9, n1=served(999), n2=REJECTING).context(), height=5)
+    assert [line[39:] for line in lines[:3]] == ["150/s ok", "0 failed", "p99 8.0ms"]
+    assert "└" in lines[3]
+
+
+def test_the_kinds_of_failure_share_a_plot_and_have_the_colors_of_their_legend() -> None:
+    load = ScriptedLoad()
+    for row in (
+        {"rejected": 9, "unknown": 1},
+        {"rejected": 1, "unknown": 9},
+        {"rejected": 9, "wrong": 1},
+    ):
+        load.clients(a=row).run(2, n1=IDLE)
+    lines = chart_lines(load.context(), (55, 7))
+    assert sum(" 0 ┤" in line.plain for line in lines) == 3
+    legend = lines[1:4]
+    assert [line.plain[39:] for line in legend] == ["38 rejected", "20 unknown", "2 wrong"]
+    rejected, unknown, wrong = (line.get_style_at_offset(Console(), 39).color for line in legend)
+    columns = [legend[-1].get_style_at_offset(Console(), x).color for x in range(32, 38)]
+    assert columns == [rejected, rejected, unknown, unknown, wrong, wrong] and len({*columns}) == 3
 
 
 def test_a_killed_benchmark_leaves_a_gap_until_other_clients_take_over() -> None:
     load = ScriptedLoad().clients(a=HEALTHY).run(10, n1=SERVING).clients().run(10, n1=IDLE)
     lines = chart(load.context())
-    assert "- ok" in "".join(lines) and "_" not in "".join(lines)
+    assert "- ok" in "".join(lines) and not any("_" in line[28:] for line in lines)
     assert "70/s ok" in "".join(chart(load.run(5, n1=served(70)).context()))
 
 

@@ -40,10 +40,7 @@ def benchmarked() -> ScriptedLoad:
 
 def test_a_total_outage_costs_what_the_client_counted_also_afterward() -> None:
     load = benchmarked().operator("killed", *NAMES).clients(a={"rejected": 100}).run(28)
-    assert headlines(load) == [
-        "FAILING  2,800 requests from bench failed in the last 28s",
-        "DOWN  no node has responded for 28s",
-    ]
+    assert headlines(load) == ["FAILING  2,800 requests from bench failed in the last 28s"]
     load.operator("started", *NAMES).clients(a=HEALTHY).run(5, n1=SERVING)
     past = ["2,800 requests from bench failed within 28s from TIME"]
     assert headlines(load) == headlines(load.reopened().run(2, n1=SERVING)) == past
@@ -75,15 +72,47 @@ def test_an_outage_longer_than_the_history_keeps_its_total() -> None:
     assert len(load.context().view.client_runs["a"].samples) == LOAD_MAX
 
 
-def test_the_cost_of_the_latest_fault_comes_before_a_worse_earlier_one() -> None:
+def test_the_ongoing_incident_comes_first_and_then_the_worst() -> None:
     load = benchmarked()
     for count in (500, 20):
         load.operator("killed", "n2").clients(a={"rejected": count}).run(2, n1=IDLE)
         load.clients(a=HEALTHY).run(9, n1=SERVING)
-    load.clients(a={"rejected": 1}).run(1, n1=IDLE).clients(a=HEALTHY).run(9, n1=SERVING)
+    assert headlines(load.clients(a={"rejected": 1}).run(1, n1=IDLE)) == [
+        "FAILING  1 request from bench failed in the last 1s",
+        "2 other incidents: 1,040 failed requests",
+    ]
+    assert headlines(load.clients(a=HEALTHY).run(9, n1=SERVING)) == [
+        "1,000 requests from bench failed within 2s from TIME",
+        "2 other incidents: 41 failed requests",
+    ]
+
+
+def test_a_short_slowdown_does_not_erase_a_long_one_and_failures_outrank_both() -> None:
+    load = benchmarked()
+    for seconds in (12, 4):
+        load.operator("paused", "n2").clients(a={"ok": 9, "p99_ms": 600}).run(seconds, n1=SERVING)
+        load.clients(a=HEALTHY).run(9, n1=SERVING)
     assert headlines(load) == [
-        "40 requests from bench failed within 2s from TIME",
-        "1,001 more requests failed at other times",
+        "requests from bench were slow for 12s from TIME; peak p99 600.0ms",
+        "1 other incident: 4s of slow requests",
+    ]
+    load.clients(a={"unknown": 2}).run(1, n1=IDLE).clients(a=HEALTHY).run(9, n1=SERVING)
+    assert headlines(load) == [
+        "2 requests from bench failed within 1s from TIME",
+        "2 other incidents: 16s of slow requests",
+    ]
+
+
+def test_the_nodes_attempts_are_left_out_if_the_clients_failed_too() -> None:
+    load = benchmarked().clients(a={"rejected": 79}).run(1, n1=REJECTING)
+    assert headlines(load) == ["FAILING  79 requests from bench failed in the last 1s"]
+
+
+def test_the_nodes_attempts_count_as_an_incident_if_no_client_was_measuring() -> None:
+    load = ScriptedLoad().run(2, n1=REJECTING).run(9, n1=SERVING)
+    assert headlines(load.clients(a={"rejected": 1}).run(1, n1=IDLE)) == [
+        "FAILING  1 request from bench failed in the last 1s",
+        "1 other incident: 600 failed attempts",
     ]
 
 
@@ -97,10 +126,7 @@ def test_a_killed_benchmark_is_unknown_and_an_ended_one_is_not() -> None:
 def test_a_suspended_benchmark_does_not_blame_the_store_for_its_latency() -> None:
     load = benchmarked().clients().run(9, n1=IDLE)
     load.clients(a={"ok": 900, "p99_ms": 9000}).run(1, n1=SERVING)
-    assert headlines(load) == [
-        "no report from bench for 9s from TIME; requests unknown",
-        "no failed requests reported by bench",
-    ]
+    assert headlines(load) == ["no report from bench for 9s from TIME; requests unknown"]
 
 
 def test_an_outage_after_the_benchmark_has_an_unknown_cost() -> None:
@@ -110,18 +136,14 @@ def test_an_outage_after_the_benchmark_has_an_unknown_cost() -> None:
 
 def test_the_failures_of_other_clients_are_not_hidden() -> None:
     load = benchmarked().run(4, n1=SERVING, n2=REJECTING)
-    assert headlines(load) == [
-        "no failed requests reported by bench",
-        "1,200 attempts of any client failed at the nodes in the last 4s",
-    ]
+    assert headlines(load) == [f"1,200 {AT_NODES} while all requests from bench succeeded"]
 
 
 def test_slowness_is_reported_with_its_peak() -> None:
     load = benchmarked().clients(a={"ok": 100, "p99_ms": 812}).run(11, n1=SERVING)
     assert headlines(load)[0] == "SLOW  peak p99 812.0ms for requests from bench in the last 11s"
     assert headlines(load.clients(a=HEALTHY).run(3, n1=SERVING)) == [
-        "requests from bench were slow for 11s from TIME; peak p99 812.0ms",
-        "no failed requests reported by bench",
+        "requests from bench were slow for 11s from TIME; peak p99 812.0ms"
     ]
 
 
@@ -195,7 +217,7 @@ def test_the_backlog_of_a_pause_raises_no_alarm_but_later_failures_do() -> None:
     load = ScriptedLoad().run(3, n1=IDLE, n2=IDLE).run(9, n1=ProcessStatus.PAUSED, n2=IDLE)
     backlog = replace(served(1, 9000), rejected=700)
     load.event("n1", "was_stalled", stalled_ms=9000).run(1, n1=backlog, n2=IDLE)
-    assert headlines(load) == ["700 attempts expired while a node was paused"]
+    assert headlines(load) == ["700 attempts expired while a node was stalled"]
     assert headlines(load.run(3, n1=RequestCounts(rejected=1)))[0].startswith("FAILING")
 
 
