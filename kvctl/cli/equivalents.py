@@ -217,10 +217,20 @@ _COMMAND_NAMES = (
         "there is no leader; run `kvctl where KEY` to see the replicas of a key",
     ),
 )
+_NEED_QUORUMS = (
+    *("put", "del", "incr", "set add", "set rm", "update", "resolve", "batch", "load", "restore"),
+    *("scan", "dump", "conflicts", "backup"),
+)
+"""The commands that fail without a quorum, however long their --timeout."""
 _OPTION_NAMES = (
     Equivalent(
         ["--consistency", "--consistency-level", "--cl"],
         "use `-r` to set the read quorum and `-w` to set the write quorum",
+    ),
+    Equivalent(
+        [f"{command} --wait" for command in _NEED_QUORUMS],
+        "run `kvctl wait ready` first to wait for the nodes, or `kvctl wait converged` afterward "
+        "to wait until the replicas agree",
     ),
     Equivalent(["link --drop="], "use `--loss` to drop a percentage of the messages"),
     Equivalent(
@@ -284,7 +294,7 @@ _ARGUMENT_MISTAKES = (
     ),
     Equivalent(
         ["resolve ..."],
-        "resolve one key at a time, and quote a value that contains spaces: "
+        "resolve one key at a time, as with `xargs -n 1`, and quote a value that contains spaces: "
         "`kvctl resolve KEY 'TWO WORDS'`",
     ),
     Equivalent(["repair ..."], "run `kvctl repair NODE` to repair one node against all the others"),

@@ -24,21 +24,25 @@ from kvctl.cli.render.siblings import (
     show_siblings,
 )
 from kvctl.client import GetResult, Version
-from kvctl.client.observing import observe_key
+from kvctl.client.observing import KeyReader, observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.streams import is_stdin_piped
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.dots import format_dot
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, StoreError
+
+_ONE_KEY_HINT = "resolve one key at a time, as with `xargs -n 1`"
 
 
 @command("resolve", needs=Capability.SIBLINGS, ignore_broken_pipe=True)
 def resolve(
     run: Invocation,
     key: Key,
-    new_value: Annotated[bytes | None, "VALUE", "Same as --value."] = None,
+    new_value: Annotated[
+        bytes | None, "VALUE", "Same as --value, but must not name a key with siblings."
+    ] = None,
     *,
     pick: Annotated[str | None, "DOT", "Version to keep, such as n1:3."] = None,
     value: Annotated[bytes | None, "V", "New value that replaces all versions."] = None,
@@ -64,7 +68,8 @@ def resolve(
     """
     if new_value is not None and (pick, value, merge) != (None, None, None):
         raise InvalidRequestError(
-            "VALUE cannot be used with --pick, --value or --merge", hint="omit one of them"
+            "VALUE cannot be used with --pick, --value or --merge",
+            hint=f"omit one of them, or if VALUE is a second key, {_ONE_KEY_HINT}",
         )
     value = value if new_value is None else new_value
     check_mutually_exclusive(pick=pick, value=value, merge=merge)
@@ -80,6 +85,7 @@ def resolve(
             run.out.note(f"key '{current.text}' has only one version; nothing to resolve")
             return ExitCode.DONE
         _reject_ambiguous_value(current, os.fsdecode(new_value or b""))
+        _reject_second_key(client, current, new_value, via)
         picked = None if pick is None else _picked_version(current, pick)
         if merge is not None:
             versions = (sibling.to_json() for sibling in current.siblings)
@@ -118,6 +124,28 @@ def _reject_ambiguous_value(current: GetResult, text: str) -> None:
         raise InvalidRequestError(
             f"{text!r} looks like a version rather than a value",
             hint=f"run `{keep}` to keep that version, or use --value to store the text",
+        )
+
+
+def _reject_second_key(
+    client: KeyReader, current: GetResult, value: bytes | None, via: str | None
+) -> None:
+    """Reject a VALUE argument that names another key with siblings, as `xargs` would pass it."""
+    if (
+        value is None
+        or value == current.key
+        or any(version.value == value for version in current.siblings)
+    ):
+        return
+    try:
+        other = observe_key(client, value, via=via)
+    except StoreError:
+        return  # VALUE is not a valid key, or cannot be read. Neither is evidence of a mistake.
+    if len(other.siblings) > 1:
+        store = kvctl_command("resolve", current.text, options=[f"--value={other.text}"])
+        raise InvalidRequestError(
+            f"'{other.text}' is another key with siblings, but `resolve` takes only one key",
+            hint=f"{_ONE_KEY_HINT}, or run `{store}` to store that text",
         )
 
 

@@ -54,7 +54,7 @@ def hint_for_option(
     return (
         equivalent_hint(command, unknown)
         or general
-        or _suggest(_respellings(typed, flags))
+        or _suggest(_respellings(typed, parameters, words))
         or (as_value if typed != unknown else "")
         or _hint_for_misplaced(command, unknown, parameters, words)
         or (_hint_for_letter(typed, parameters) if len(typed) == len("-x") else "")
@@ -121,10 +121,19 @@ def _hint_for_misplaced(
     return f"put the options of `{path}` after its name; see `kvctl {path} --help`"
 
 
-def _respellings(typed: str, flags: Sequence[str]) -> list[str]:
-    """Return the flag that differs from `typed` only in its case or punctuation, if any."""
-    name = "".join(split_words(typed))
-    return [flag for flag in flags if "".join(split_words(flag)) == name][:1]
+def _respellings(typed: str, parameters: Sequence[Parameter], words: Sequence[str]) -> list[str]:
+    """Return the options that differ from `typed` only in their case or punctuation.
+
+    If several do, such as -n and -N, those that are already in `words` are omitted.
+    """
+    name, given = "".join(split_words(typed)), {word.partition("=")[0] for word in words}
+    matches, unused = [], []
+    for param in parameters:
+        flags = [flag for flag in param.flags if "".join(split_words(flag)) == name]
+        matches += flags[:1]
+        if given.isdisjoint(param.flags):
+            unused += flags[:1]
+    return unused or matches
 
 
 def _hint_for_letter(letter: str, parameters: Sequence[Parameter]) -> str:

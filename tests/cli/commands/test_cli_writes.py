@@ -56,6 +56,29 @@ def test_resolve_stores_a_value_argument_unless_it_is_ambiguous(
     assert simulated.values("cart") == [b"both"]
 
 
+def test_resolve_does_not_store_a_second_conflicting_key_as_the_value(
+    kvctl: Command, simulated: SimulatedStore
+) -> None:
+    for key in ("cart:1", "cart:2"):
+        simulated.write_siblings(key, b"eggs", b"milk")
+    outcome = kvctl("resolve", "cart:1", "cart:2")
+    assert (outcome.code, simulated.values("cart:1")) == (2, [b"eggs", b"milk"])
+    assert "kvctl resolve cart:1 --value=cart:2" in outcome.stderr
+    assert kvctl("resolve", "cart:1", "--value=cart:2").code == 0
+    assert simulated.values("cart:1") == [b"cart:2"]
+
+
+@pytest.mark.parametrize("value", ["head", "sibling", "single", "long" * 1000], ids=len)
+def test_resolve_stores_a_value_that_is_not_evidently_a_second_key(
+    kvctl: Command, simulated: SimulatedStore, value: str
+) -> None:
+    simulated.write_siblings("head", b"sibling", b"other")
+    simulated.write_siblings("sibling", b"eggs", b"milk")
+    simulated.client.put("single", "eggs")
+    assert kvctl("resolve", "head", value).code == 0
+    assert simulated.values("head") == [value.encode()]
+
+
 def test_get_ends_a_value_with_one_newline_on_request(
     kvctl: Command, simulated: SimulatedStore
 ) -> None:

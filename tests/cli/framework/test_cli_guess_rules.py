@@ -176,6 +176,12 @@ kill n1 --duration 5s       did you mean --for?
 load --simulate             did you mean --dry-run?
 dump --csv                  did you mean --format csv?
 get k --silent              did you mean --quiet?
+put k v --wait              run `kvctl wait ready` first ...
+set add k v --wait 5s       run `kvctl wait ready` first ...
+up --nodes 5 --n 3          did you mean -N?
+up --replicas=3 --N 5       did you mean -n?
+up --n 3                    did you mean -n or -N?
+up -r 1 --r 2               did you mean -r?
 get k --deadline 1s         did you mean --timeout?
 put k -text                 use -- before a value that starts with a dash: `kvctl put KEY -- -5`
 put k -5                    use -- before a value that starts with a dash: `kvctl put KEY -- -5`

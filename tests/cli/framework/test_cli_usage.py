@@ -274,7 +274,8 @@ def test_each_foreign_name_has_one_equivalent() -> None:
         ("node add --weight 2", "did you mean --capacity?"),
         (
             "resolve k two words",
-            "resolve one key at a time, and quote a value that contains spaces: "
+            "resolve one key at a time, as with `xargs -n 1`, and quote a value that contains "
+            "spaces: "
             "`kvctl resolve KEY 'TWO WORDS'`",
         ),
         ("bring", "did you mean `ring`?"),
