@@ -94,6 +94,13 @@ def _fitting_columns(
     return list(widths)
 
 
+class _ConsoleWithCursor(Console):
+    """A console that never hides the cursor, which SIGTERM or Ctrl-Z would leave hidden."""
+
+    def show_cursor(self, show: bool = True) -> bool:
+        return False
+
+
 class Bar:
     """A transient progress line on stderr, with a completion bar if the total is known."""
 
@@ -104,7 +111,7 @@ class Bar:
             TextColumn("{task.description}", markup=False),
             BarColumn(),
             TimeElapsedColumn(),
-            console=Console(
+            console=_ConsoleWithCursor(
                 file=self._stream, width=layout_width(self._stream), height=CONSOLE_HEIGHT
             ),
             transient=True,

@@ -104,6 +104,17 @@ class Terminal(io.StringIO):
         return True
 
 
+def test_a_progress_bar_never_hides_the_cursor(monkeypatch: pytest.MonkeyPatch) -> None:
+    """SIGTERM and Ctrl-Z give the bar no chance to show it again."""
+    terminal = Terminal()
+    monkeypatch.setattr(sys, "stderr", terminal)
+    monkeypatch.setenv("TERM", "xterm")
+    with Progress("load", total=10, enabled=True, threaded=False) as progress:
+        progress.advance(5)
+        assert "load: 1 record" in terminal.getvalue()
+        assert "\x1b[?25l" not in terminal.getvalue()
+
+
 def test_messages_are_printed_alongside_a_progress_bar(monkeypatch: pytest.MonkeyPatch) -> None:
     terminal = Terminal()
     monkeypatch.setattr(sys, "stderr", terminal)
