@@ -75,6 +75,8 @@ def iterate_pairs(pairs: Pairs) -> Iterator[tuple[str | bytes, bytes | str]]:
                 continue
             if isinstance(item, _NOT_A_PAIR):
                 raise _not_a_pair_error(item)
+        if mapping is not None and mapping[item] is not None:
+            raise wrong_type_error(item, "key must be bytes or str")
         try:
             key, value = item
         except (TypeError, ValueError):

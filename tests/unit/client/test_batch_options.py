@@ -134,6 +134,15 @@ def test_put_all_accepts_a_mapping_and_any_ordered_pair(store: SimulatedStore, o
 
 
 @PUT_ALL
+def test_put_all_rejects_a_tuple_key_that_has_a_value(store: SimulatedStore, owner: Any) -> None:
+    with store.client.batch() as batch:
+        for value in ("alice", ""):
+            with pytest.raises(InvalidRequestError, match="key must be bytes or str"):
+                owner.put_all(batch, {("user", "7"): value})
+    assert store.stored_keys() == []
+
+
+@PUT_ALL
 def test_put_all_does_not_unpack_a_string_or_a_record(store: SimulatedStore, owner: Any) -> None:
     with store.client.batch() as batch:
         for pairs in (("US", "CA"), "US", [b"US"], [{"key": "a", "value": "b"}], [{"a", "b"}]):
