@@ -34,6 +34,8 @@ class Measurement(msgspec.Struct):
     wrong: int = 0
     stale: int = 0
     seconds: float = 0.0
+    sending_s: float = 0.0
+    """The part of the measurement in which scheduled requests were being sent. 0 without a rate."""
     histogram: dict[int, int] = {}
     """The buckets of a `LatencyHistogram`."""
     write_times: WriteTimes | None = None

@@ -54,6 +54,8 @@ class BenchReport(BenchDocument, kw_only=True):
 
     run_id: int = 0
     """The ID in the names of the run's keys."""
+    sending_s: float = 0.0
+    """With a rate, the time taken to send the requests, without the wait for the last responses."""
     error_samples: tuple[str, ...] = ()
     """The first few errors."""
     interrupted: bool = False
@@ -228,6 +230,7 @@ def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> 
         echo_per_s=None,
         echo_ms=None,
         run_id=options.run,
+        sending_s=max(part.sending_s for part in measurements),
         error_samples=tuple(dict.fromkeys(samples))[:ERROR_SAMPLES],
         lost_example=max(part.lost_example for part in measurements),
         unreadable=sum(part.unreadable for part in measurements),

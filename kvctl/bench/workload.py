@@ -294,6 +294,8 @@ class WorkloadClient:
                 self.meter.schedule = schedule
                 self._submit_on_schedule(batch, times, reads, writes, blind=blind)
                 self.meter.schedule = None  # Any remaining requests are missed, not waiting.
+                ended_s = max(self._clock(), self.meter.until_s)
+                self.meter.measured.sending_s = ended_s - self.meter.from_s
             elif self._options.workload == "get":
                 keys = self._until_the_end(reads, bytes)
                 batch.get_all(keys, on_done=self._on_get)

@@ -101,7 +101,11 @@ def bench(
     keep: Annotated[
         bool, "Keep the benchmark keys instead of deleting them after the run."
     ] = False,
-    cleanup: Annotated[bool, "Delete the keys left by finished benchmarks, then exit."] = False,
+    cleanup: Annotated[
+        bool,
+        "Delete the keys left by earlier benchmarks, then exit. Only the running benchmarks of "
+        "this KVCTL_HOME are recognized and spared; any other loses its keys.",
+    ] = False,
     run_id: Annotated[
         str | None, "ID", "Limit --cleanup to the run whose keys start with `bench/ID/`."
     ] = None,
@@ -279,7 +283,7 @@ def _warn_about_rate(run: Invocation, report: BenchReport, rate: int) -> None:
     # At a low rate, the measurement can end just before each client's next request is due, so allow
     # one more request per client.
     completed = report.ops + report.errors + report.clients
-    if completed < _RATE_SHARE_MIN * rate * report.seconds:
+    if completed < _RATE_SHARE_MIN * rate * report.sending_s:
         run.out.warn(
             f"reached only {report.ops_per_s:.0f} of the {rate} requests per second",
             hint="unless the store stalled, lower --rate, or raise --in-flight or --clients",

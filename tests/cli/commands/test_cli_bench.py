@@ -91,6 +91,17 @@ def test_lost_and_unchecked_keys_are_reported_apart_from_errors(
     assert warning in outcome.stderr
 
 
+@pytest.mark.parametrize(("sending_s", "warns"), [(3.0, False), (3.8, True)])
+def test_slow_responses_alone_do_not_mean_that_the_rate_was_missed(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, sending_s: float, warns: bool
+) -> None:
+    measured = Measurement(ops=60, seconds=3.8, sending_s=sending_s)
+    report = aggregate(WorkloadOptions(workload="get", rate=20), [measured])
+    monkeypatch.setattr(bench, "run_bench", Mock(return_value=report))
+    outcome = kvctl("bench", "--target", "redis://localhost", "--rate", "20", "--time", "3s")
+    assert (outcome.code, "reached only 16" in outcome.stderr) == (0, warns)
+
+
 def test_an_interrupted_run_prints_its_results_and_the_cleanup_command(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -16,6 +16,7 @@ from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
+from kvctl.client.batch import Batch
 from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, GetDone, PutDone
 from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
@@ -207,6 +208,25 @@ def test_a_rate_limits_the_number_of_requests(cluster: ScriptedCluster) -> None:
     assert measured.errors == 0, measured.samples
     assert 0 < len(cluster.received(ClientGet)) <= 20
     assert 0 < len(cluster.received(ClientPut)) - SMALL.keys <= 20
+
+
+def test_the_sending_time_excludes_the_wait_for_the_last_responses(
+    cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    options = msgspec.structs.replace(SMALL, workload="get", rate=100, seconds=0.05)
+    waits_s: list[float] = []
+    workload = WorkloadClient(
+        cluster.client(), options, 1, clock=lambda: time.monotonic() + sum(waits_s)
+    )
+    workload.preload()
+    finish_batch = Batch.__exit__
+
+    def finish_batch_after_an_hour(batch: Batch, *error: None) -> None:
+        waits_s.append(3600)
+        finish_batch(batch, *error)
+
+    monkeypatch.setattr(Batch, "__exit__", finish_batch_after_an_hour)
+    assert 0.04 < workload.run().sending_s < 3600
 
 
 def test_latency_at_a_rate_includes_the_time_behind_schedule(cluster: ScriptedCluster) -> None:
