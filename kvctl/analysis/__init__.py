@@ -4,7 +4,7 @@
 * `availability`: which ranges can still be read and written. `impairments` interprets the faults,
   and `request_model` predicts the requests for one range.
 * `range_strip`: a stretch of the table of replicas, which shows a range's preference list.
-* `quorum_health`: whether every range has its quorums, for a health check.
+* `quorum_health`: what clients can do, for `kvctl status` and its health check.
 * `quorum_summary`: the quorum sizes at a consistency level.
 * `verdict`: one sentence about what is wrong with a cluster.
 * `key_history`: the writes that led to the current state of a key. `write_clock` says which

@@ -1,59 +1,154 @@
-"""The health check behind `kvctl status --check-quorum`.
+"""What clients can do, for `kvctl status` and its `--check-quorum`.
 
 Test requests would cover only their own token ranges, and would leave data behind. The check
-instead applies `request_model` to the state that the nodes report.
+instead applies `request_model` to the state that the nodes report, as the dashboard's header does.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from itertools import permutations
+from typing import NamedTuple
 
-from kvctl.analysis.availability import cluster_outlook, format_share
+from msgspec import structs
+
+from kvctl.analysis.availability import (
+    cluster_outlook,
+    describe_availability,
+    format_share,
+    predicted_keys,
+    ring_availability,
+)
+from kvctl.analysis.cluster_view.connectivity import connected_groups
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
-from kvctl.analysis.impairments import Impairments
+from kvctl.analysis.impairments import CLIENT_TIMEOUT_MS, Impairments, loses_requests_at_random
 from kvctl.analysis.request_model import RequestModel
 from kvctl.engine.reports import ClusterStatus
-from kvctl.text.node_names import summarize_list
+from kvctl.text.durations import format_duration
+from kvctl.text.node_names import format_names, summarize_list
 from kvctl_node.config import ClusterConfig
+from kvctl_node.protocol.link_fault import CLIENT
 from kvctl_node.topology.active_ring import ActiveRing
 
 
-def missing_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing) -> list[str]:
-    """Return a sentence for each kind of request that cannot reach its quorum for some keys."""
+class QuorumHealth(NamedTuple):
+    """The result of the check."""
+
+    problems: tuple[str, ...] = ()
+    """A sentence for each reason why the check fails."""
+    shares: tuple[float, float] | None = None
+    """The shares of the token ranges with a read quorum and with a write quorum, if known."""
+    summary: str = ""
+    """A sentence on the keys that clients can use, or "" if that is not known."""
+
+
+def is_impaired(status: ClusterStatus) -> bool:
+    """Return whether the status shows anything that could make requests fail."""
+    snapshots = (node.snapshot for node in status.nodes if node.snapshot)
+    return (
+        not status.healthy
+        or bool(status.in_force)
+        or any(
+            node.state != "ok" or node.clock_disputed or not node.accepts_writes
+            for node in snapshots
+        )
+    )
+
+
+def check_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing) -> QuorumHealth:
+    """Predict which requests can succeed, and describe each kind that cannot."""
+    model = RequestModel(
+        ring.map,
+        with_data_centers(status.quorum, config.centers, config.level),
+        _impairments(status, config),
+        transitional=ring.transitional,
+        allow_stale=config.allow_stale,
+    )
+    problems = _missing_quorums(model, config) + _corruption_risks(status, model, config)
+    if "" in config.linearizable:
+        model = model.for_linearizable_keys()
+    noun = predicted_keys(config.linearizable)
+    summary = _describe_losses(model, noun)
+    if not summary and loses_requests_at_random(status.in_force):
+        summary = "requests can fail at random"
+    elif not (summary or problems or status.split):
+        summary = "all keys are available"
+    outlook = cluster_outlook(model)
+    readable, writable = (
+        1 - lost / outlook.partitions for lost in (outlook.no_read, outlook.no_write)
+    )
+    return QuorumHealth(tuple(problems), (readable, writable), summary)
+
+
+def _impairments(status: ClusterStatus, config: ClusterConfig) -> Impairments:
     snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
     lost = frozenset(
         (node, peer)
         for node, peer in permutations(snapshots, 2)
         if not (peer in snapshots[node].peers and snapshots[node].peers[peer].reachable)
     )
-    impairments = Impairments.from_reports(
+    return Impairments.from_reports(
         snapshots, status.in_force, lost, config.timing.replica_timeout_ms
     )
-    failing = _count_failing_ranges(status, config, ring, impairments)
+
+
+def _missing_quorums(model: RequestModel, config: ClusterConfig) -> list[str]:
+    """Return a sentence for each missing kind of quorum, and for client links that hide others."""
+    state = model.impairments
+    faults = tuple(structs.replace(fault, links=fault.node_links) for fault in state.faults)
+    failing = _count_failing_ranges(
+        model._replace(impairments=replace(state, faults=faults)), config
+    )
     problems = [
-        f"no {needed} in {format_share(count, ring.map.partitions)} of the token ranges"
+        f"no {needed} in {format_share(count, model.ring.partitions)} of the token ranges"
         for needed, count in failing.items()
         if count
     ]
-    # A node does not know which keys a corrupt SSTable held, so they could be in any range.
-    if corrupt := [name for name, node in snapshots.items() if node.storage.corrupt_sstables]:
-        unproven = dict(impairments.rebuilding)
-        unproven |= dict.fromkeys(corrupt, frozenset(range(ring.map.partitions)))
-        worst = replace(impairments, rebuilding=tuple(unproven.items()))
-        if _count_failing_ranges(status, config, ring, worst) != failing:
-            names = summarize_list(corrupt)
-            problems.append(f"some keys may have no read quorum: corrupt SSTables on {names}")
+    if _count_failing_ranges(model, config) != failing:
+        problems += _describe_client_links(state)
     return problems
 
 
-def _count_failing_ranges(
-    status: ClusterStatus, config: ClusterConfig, ring: ActiveRing, impairments: Impairments
-) -> dict[str, int]:
+def _describe_client_links(state: Impairments) -> list[str]:
+    """Return a sentence about the client links that are cut, and one about those that are slow."""
+    round_trips_ms = {name: state.delay_ms("", CLIENT, name, CLIENT) for name in state.serving}
+    sentences = []
+    if cut := [name for name, ms in round_trips_ms.items() if ms == math.inf]:
+        sentences.append(f"clients are cut off from {format_names(cut)}")
+    if slow := {
+        name: ms for name, ms in round_trips_ms.items() if CLIENT_TIMEOUT_MS <= ms < math.inf
+    }:
+        sentences.append(
+            f"client links to {format_names(slow)} are too slow: a round trip takes at least "
+            f"{format_duration(min(slow.values()) / 1000)}, and the default timeout is "
+            f"{format_duration(CLIENT_TIMEOUT_MS / 1000)}"
+        )
+    return sentences
+
+
+def _corruption_risks(
+    status: ClusterStatus, model: RequestModel, config: ClusterConfig
+) -> list[str]:
+    """Return a sentence if corrupt SSTables may have cost some keys their read quorum."""
+    corrupt = [
+        node.id for node in status.nodes if node.snapshot and node.snapshot.storage.corrupt_sstables
+    ]
+    if not corrupt:
+        return []
+    # A node does not know which keys a corrupt SSTable held, so they could be in any range.
+    unproven = dict(model.impairments.rebuilding)
+    unproven |= dict.fromkeys(corrupt, frozenset(range(model.ring.partitions)))
+    worst = replace(model.impairments, rebuilding=tuple(unproven.items()))
+    failing = _count_failing_ranges(model, config)
+    if _count_failing_ranges(model._replace(impairments=worst), config) == failing:
+        return []
+    return [f"some keys may have no read quorum: corrupt SSTables on {summarize_list(corrupt)}"]
+
+
+def _count_failing_ranges(model: RequestModel, config: ClusterConfig) -> dict[str, int]:
     """Return the number of token ranges that lack each kind of quorum."""
     failing = {}
-    quorum = with_data_centers(status.quorum, config.centers, config.level)
-    model = RequestModel(ring.map, quorum, impairments, transitional=ring.transitional)
     if "" not in config.linearizable:
         outlook = cluster_outlook(model)
         failing = {"read quorum": outlook.no_read, "write quorum": outlook.no_write}
@@ -61,3 +156,14 @@ def _count_failing_ranges(
         outlook = cluster_outlook(model.for_linearizable_keys())
         failing["majority for linearizable keys"] = max(outlook.no_read, outlook.no_write)
     return failing
+
+
+def _describe_losses(model: RequestModel, noun: str) -> str:
+    """Return the dashboard's sentence on failing or stale requests, or "" if there are none."""
+    state = model.impairments
+    cuts = (link for fault in state.faults if fault.cuts for link in fault.node_links)
+    groups = connected_groups(state.serving, state.cut.union(cuts))
+    sides = {"": ring_availability(model)}
+    if len(groups) > 1:
+        sides = {format_names(group): ring_availability(model, group) for group in groups}
+    return next(iter(describe_availability(sides, noun)), "")

@@ -89,6 +89,17 @@ class UnavailableKeyspace(Document, kw_only=True):
     replicas nor read what the other nodes know about them."""
 
 
+class AvailabilityDocument(Document):
+    """What clients can do, as predicted from the nodes' reports."""
+
+    readable: float
+    """Share of the token ranges with a read quorum, on any side of a partition."""
+    writable: float
+    """The same for writes."""
+    problems: tuple[str, ...]
+    """Why `--check-quorum` fails. Empty if it passes."""
+
+
 class StatusDocument(Document, kw_only=True):
     """The output of `kvctl status`."""
 
@@ -121,6 +132,9 @@ class StatusDocument(Document, kw_only=True):
     """Present, and true, only while a dashboard keeps any responding node in slow motion."""
     late_links: tuple[LateLinkDocument, ...] | UnsetType = UNSET
     """The late links between nodes that have no `pace`. Present only if there are any."""
+    availability: AvailabilityDocument | UnsetType = UNSET
+    """Present only in `kvctl status` on the built-in engine, if a node is impaired or a fault is
+    active, and the ring is known."""
 
 
 class BeliefDocument(Document, kw_only=True):

@@ -9,7 +9,7 @@ from typing import Annotated
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from kvctl.analysis.quorum_health import missing_quorums
+from kvctl.analysis.quorum_health import QuorumHealth, check_quorums, is_impaired
 from kvctl.analysis.quorum_summary import describe_sizes
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Keyspace
@@ -24,7 +24,7 @@ from kvctl.engine.lateness import describe_lateness, lateness_of
 from kvctl.engine.reports import JOINING, LEAVING, UP, ClusterStatus, describe_unavailable
 from kvctl.engine.status_warnings import merge_blocked, status_warnings
 from kvctl.errors import ClusterUnreachableError, ExitCode
-from kvctl.schemas.cluster import StatusDocument
+from kvctl.schemas.cluster import AvailabilityDocument, StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.node_names import summarize_list
 from kvctl.text.slow_motion import HOW_TO_END, slow_motion_note
@@ -53,9 +53,10 @@ def status(
     node. A narrow terminal omits minor columns, which `-o plain` always has.
 
     Injected faults, full disks and late nodes or links are reported below the table, but the
-    affected nodes still count as up. --check-quorum takes faults and full disks into account, and
-    tolerates the loss of nodes that no quorum needs. On Cassandra, a warning names each keyspace
-    that has no quorum for some of its keys.
+    affected nodes still count as up. If a node is not up or is impaired, or a fault is active, the
+    last lines say which keys clients can read and write. --check-quorum turns that into the exit
+    code, so it tolerates the loss of nodes that no quorum needs. On Cassandra, a warning names each
+    keyspace that has no quorum for some of its keys.
 
     Examples:
       kvctl status                                    one row per node
@@ -67,38 +68,52 @@ def status(
     run.out.ignore_broken_pipe = exit_code_is_result
     run.engine.inspect_keyspace(keyspace)
     while True:
-        status = run.engine.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
+        status = run.engine.status(timeout_s=_timeout_s(run))
+        health = _check_quorums(run, status, is_check=check_quorum)
         if watch:
             run.out.clear_screen()
-        _show(run, status, is_default_keyspace=keyspace is None)
-        lacks_quorum = check_quorum and not _has_quorums(run, status)
+        _show(run, status, health, is_default_keyspace=keyspace is None)
+        for problem in health.problems:
+            (run.out.warn if check_quorum else run.out.note)(problem)
+        if health.summary and is_impaired(status):
+            run.out.note(health.summary)
         if not watch:
+            lacks_quorum = check_quorum and bool(health.problems or status.unavailable)
             is_unhealthy = check and not status.healthy
             return ExitCode.NO if lacks_quorum or is_unhealthy else ExitCode.DONE
         time.sleep(WATCH_INTERVAL_S)
 
 
-def _has_quorums(run: Invocation, status: ClusterStatus) -> bool:
-    """Return True if every token range has its quorums, and otherwise print what is missing."""
+def _check_quorums(run: Invocation, status: ClusterStatus, *, is_check: bool) -> QuorumHealth:
+    """Return what clients can do. The result is empty if there is nothing to report.
+
+    Only `is_check` makes this examine a healthy cluster, or report that the ring is unavailable.
+    """
+    if not (is_check or is_impaired(status)):
+        return QuorumHealth()
+    # Cassandra reports the keyspaces that lack a quorum, and `_show_notes` prints them.
+    has_own_report = status.unavailable is not UNSET
     if not any(node.state in (UP, JOINING, LEAVING) for node in status.nodes):
-        run.out.warn("no quorum: no node is responding")
-        return False
-    if status.unavailable is not UNSET:
-        # Cassandra reports the keyspaces that lack a quorum, and `_show` has already printed them.
-        return not status.unavailable
+        return QuorumHealth(
+            ("no quorum: no node is responding",), None if has_own_report else (0.0, 0.0)
+        )
+    if has_own_report:
+        return QuorumHealth()
     try:
-        ring = run.engine.ring(timeout_s=run.request_timeout_s)
+        ring = run.engine.ring(timeout_s=run.request_timeout_s if is_check else _timeout_s(run))
     except (ClusterUnreachableError, UnavailableError) as error:
-        problems = [f"cannot fetch the ring: {error.message}"]
-    else:
-        assert isinstance(ring, PartitionedRing)
-        problems = missing_quorums(status, run.engine.config, ring.active)
-    for problem in problems:
-        run.out.warn(problem)
-    return not problems
+        return QuorumHealth((f"cannot fetch the ring: {error.message}",) if is_check else ())
+    assert isinstance(ring, PartitionedRing)
+    return check_quorums(status, run.engine.config, ring.active)
 
 
-def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) -> None:
+def _timeout_s(run: Invocation) -> float:
+    return run.options.timeout or STATUS_TIMEOUT_S
+
+
+def _show(
+    run: Invocation, status: ClusterStatus, health: QuorumHealth, *, is_default_keyspace: bool
+) -> None:
     config, is_table = run.engine.config, run.out.format is OutputFormat.TABLE
     # On Cassandra, another keyspace or an altered one has its own replication factors.
     has_level = bool(config.replicas) and is_default_keyspace and status.quorum.n == config.quorum.n
@@ -107,6 +122,8 @@ def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) 
         sizes = describe_sizes(status.quorum, config.level, config.replicas.values())
     subject = f"{status.cluster}, keyspace {status.keyspace}" if status.keyspace else status.cluster
     title = f"{subject}: {sizes} {status.quorum.mode}"
+    if config.allow_stale:
+        title += ", allow_stale"
     if status.epoch is not None:
         title += f", epoch {status.epoch}"
     columns: Columns = {
@@ -131,6 +148,9 @@ def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) 
     document = StatusDocument.from_report(status)
     if has_level:
         document = replace(document, level=config.level)
+    if health.shares is not None and is_impaired(status):
+        availability = AvailabilityDocument(*health.shares, health.problems)
+        document = replace(document, availability=availability)
     # A probe would wait for the nodes that do not respond, and those are reported anyway.
     should_probe = status.healthy and Capability.GATEWAY in run.engine.capabilities
     failing = failing_gateways(run.builtin().directory) if should_probe else {}

@@ -1,0 +1,102 @@
+"""Tests of what `kvctl status` says that clients can do, on simulated nodes."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl.demos.command_executor import CommandResult, run_on_engine
+from kvctl.errors import ClusterUnreachableError
+from kvctl.lab.engine.cluster import LabEngine
+from kvctl.lab.steps.session import Run
+from kvctl.lab.steps.settings import parse_settings
+from kvctl_node.protocol.link_fault import CLIENT, LinkFault
+
+
+def cluster(*steps: str, nodes: int = 3) -> LabEngine:
+    return LabEngine(Run(parse_settings(["partitions=16", f"nodes={nodes}"]), steps))
+
+
+def status(engine: LabEngine, *options: str) -> CommandResult:
+    return run_on_engine(engine, ["status", *options], b"")
+
+
+def availability(engine: LabEngine, *options: str) -> object:
+    return status(engine, "-o", "json", *options).document(["-o", "json"]).get("availability")
+
+
+def with_fault(engine: LabEngine, **effect: object) -> LabEngine:
+    """Make the engine report a fault on the link from the clients to each node, and back."""
+    links = [link for name in engine.config.names for link in ((CLIENT, name), (name, CLIENT))]
+    fault = LinkFault(**{"id": "f1", "kind": "link", "links": tuple(links)} | effect)
+    engine.faults = lambda: (fault,)
+    return engine
+
+
+def test_a_healthy_cluster_gets_no_extra_line_or_request() -> None:
+    engine = cluster()
+    checked = status(engine, "--check-quorum")
+    assert (checked.code, checked.stderr, availability(engine, "--check-quorum")) == (0, "", None)
+    engine.ring = Mock(side_effect=AssertionError)
+    assert (status(engine).stderr, availability(engine)) == ("", None)
+
+
+def test_a_tolerated_failure_leaves_all_keys_available() -> None:
+    engine = cluster("crash n1")
+    assert status(engine).stderr == "all keys are available\n"
+    assert availability(engine) == {"readable": 1, "writable": 1, "problems": []}
+
+
+def test_the_reported_shares_follow_from_the_replicas_that_are_left() -> None:
+    engine = cluster("crash n1", "crash n2", nodes=5)
+    owners = engine.ring(timeout_s=1).partition_map.owners
+    lost = sum({"n1", "n2"} <= set(replicas) for replicas in owners) / len(owners)
+    problem = f"no read quorum in {lost:.0%} of the token ranges"
+    assert availability(engine) == {"readable": 1 - lost, "writable": 1, "problems": [problem]}
+    result = status(engine)
+    assert result.code == 0
+    assert result.stderr.splitlines() == [
+        problem,
+        f"clients can read {1 - lost:.0%} of keys; all writes have a quorum",
+    ]
+    assert status(engine, "-q").stderr == ""
+    assert status(engine, "--check-quorum").code == 1
+
+
+def test_no_responding_node_means_no_quorum() -> None:
+    problems = ["no quorum: no node is responding"]
+    engine = cluster("crash n1", "crash n2", "crash n3")
+    assert availability(engine) == {"readable": 0, "writable": 0, "problems": problems}
+
+
+def test_each_side_of_a_partition_is_described() -> None:
+    engine = with_fault(cluster(), drop=True, links=(("n1", "n2"), ("n1", "n3")))
+    assert "side n2,n3 can read and write 100% of keys, side n1 0%" in status(engine).stderr
+    assert status(engine, "--check-quorum").code == 0
+
+
+@pytest.mark.parametrize(
+    ("effect", "sentence", "code"),
+    [
+        ({"delay_ms": 3000}, "client links to n1,n2,n3 are too slow", 1),
+        ({"delay_ms": 2500}, "client links to n1,n2,n3 are too slow", 1),
+        ({"drop": True}, "clients are cut off from n1,n2,n3", 1),
+        ({"delay_ms": 2000}, "all keys are available", 0),
+        ({"loss": 0.5}, "requests can fail at random", 0),
+    ],
+)
+def test_a_client_link_is_not_blamed_on_the_quorums(
+    effect: dict[str, object], sentence: str, code: int
+) -> None:
+    result = status(with_fault(cluster(), **effect), "--check-quorum")
+    assert sentence in result.stderr and "quorum" not in result.stderr
+    assert (result.code, result.stderr.count("warning:")) == (code, code)
+
+
+def test_only_the_check_mentions_a_ring_that_cannot_be_fetched() -> None:
+    engine = cluster("crash n1")
+    engine.ring = Mock(side_effect=ClusterUnreachableError("no response"))
+    assert (status(engine).stderr, availability(engine)) == ("", None)
+    checked = status(engine, "--check-quorum")
+    assert (checked.code, checked.stderr) == (1, "warning: cannot fetch the ring: no response\n")
