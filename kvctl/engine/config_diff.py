@@ -22,6 +22,7 @@ import msgspec
 
 from kvctl.errors import ContradictionError
 from kvctl.text.command_hints import quote_prefixes
+from kvctl.text.node_names import join_with_and
 from kvctl_node.config import AutoscaleConfig, ClusterConfig, QuorumConfig
 from kvctl_node.config.fixed_settings import second_cluster_hint
 from kvctl_node.config.parsing import is_integer
@@ -67,7 +68,7 @@ CHANGEABLE = {**_LIVE, **{name: name for name in sorted(APPLIED_AT_START)}}
 """The full names of the settings that `kvctl config set` can change, by command-line name."""
 EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": "storage.durability"}
 """The full names of the settings that `kvctl config explain` can vary, by command-line name."""
-_GENERATED_FIELDS = frozenset({"cluster_id", "former_clusters", "made_at", "ports_chosen"})
+_GENERATED_FIELDS = ("cluster_id", "former_clusters", "made_at", "ports_chosen")
 
 SET_LIVE_HINT = "run `kvctl config set NAME=VALUE` to change it without a restart"
 SET_AT_START_HINT = "run `kvctl config set NAME=VALUE` and restart the nodes to change it"
@@ -137,18 +138,21 @@ def reject_identity_fields(name: str, file: ClusterConfig) -> None:
     """Check the configuration file of a new cluster.
 
     Raises `ContradictionError` if the file sets a field that kvctl generates, or names a different
-    cluster.
+    cluster. The error lists all such fields.
     """
-    if file.name not in ("", name):
+    is_misnamed = file.name not in ("", name)
+    if generated := [field for field in _GENERATED_FIELDS if getattr(file, field)]:
+        fields = join_with_and(["name", *generated] if is_misnamed else generated)
+        ports = ", and also the nodes' ports to get free ones" if file.ports_chosen else ""
+        raise ContradictionError(
+            f"the configuration file for a new cluster must not set {fields}",
+            hint=f"remove {fields} from the file{ports}",
+        )
+    if is_misnamed:
         raise ContradictionError(
             f"the configuration file is for cluster {file.name!r}, but the cluster is {name!r}",
             hint=_NAME_HINT,
         )
-    for field in _GENERATED_FIELDS:
-        if getattr(file, field):
-            raise ContradictionError(
-                f"the configuration file must not set {field}", hint=_GENERATED_HINT
-            )
 
 
 def immutable_changes(

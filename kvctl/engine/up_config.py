@@ -248,8 +248,9 @@ def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral
             )
     if options.config is not None:
         requested = overlay(options.config, options)
-        for change in immutable_changes(config, requested, options.config_settings):
-            raise change.to_error(config.name)
+        if changes := immutable_changes(config, requested, options.config_settings):
+            others = summarize_list(change.field for change in changes[1:])
+            raise changes[0].to_error(config.name, why=others and f"; it also differs in {others}")
 
 
 def _describe_conflict(option: str, actual: object, requested: object) -> str:

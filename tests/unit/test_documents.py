@@ -218,7 +218,7 @@ def test_each_decode_error_has_a_specific_message(line: bytes, why: str) -> None
     [
         ("n =\u00a03", r": '\xa0' is a non-breaking space, probably pasted from a web page"),
         ("n = “n1”", ": '“' is a typographic quote, probably pasted from a web page"),
-        ("n = n1", "(at line 2, column 5)"),
+        ("n = %1", "(at line 2, column 5)"),
     ],
 )
 def test_lookalike_characters_in_toml_are_identified(line: str, why: str) -> None:

@@ -14,6 +14,7 @@ import subprocess
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -40,11 +41,12 @@ from kvctl.engine.config_diff import (
     CHANGEABLE,
     EXPLAINED,
     PREFIXES_HINT,
+    reject_identity_fields,
     setting_names,
     setting_values,
     with_setting,
 )
-from kvctl.engine.up_config import new_config
+from kvctl.engine.up_config import check_contradictions, complete_file, new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, ContradictionError, ExitCode, KvctlError
 from kvctl.paths import open_cluster
@@ -96,7 +98,8 @@ def check(
 ) -> None:
     """Validate a configuration file without starting a cluster.
 
-    Prints the problem and exits with code 1 if `kvctl up --config` would reject the file.
+    Prints the problem and exits with code 1 if `kvctl up --config` would reject the file. The
+    output of `kvctl config show -o json` is valid only for the cluster that it describes.
 
     Examples:
       kvctl config check sample_configs/three.toml
@@ -104,7 +107,7 @@ def check(
     if file != STDIN_PATH and (file.is_dir() or is_missing(file)):
         raise InvalidRequestError(f"file not found: {file}")
     try:
-        config = _with_default_nodes(read_config_file(file, run.out.warn))
+        config = _check_as_up_would(run, read_config_file(file, run.out.warn))
     except (ConfigError, ContradictionError) as error:
         raise CheckFailedError(error.message, hint=error.hint) from error
     for warning in overlap_warnings(config):
@@ -117,12 +120,36 @@ def check(
     )
 
 
-def _with_default_nodes(file: ConfigFile) -> ClusterConfig:
-    """Return a file's configuration, with the nodes of a plain `kvctl up` if it lists none."""
-    if file.config.nodes:
-        return file.config
+def _check_as_up_would(run: Invocation, file: ConfigFile) -> ClusterConfig:
+    """Return the configuration that `kvctl up` would use. Raises the errors that `up` would.
+
+    The file is judged as that of a new cluster, unless it has the ID of the selected one.
+    """
     options = UpOptions(config=file.config, config_settings=setting_names(file.written()))
-    return new_config(file.config.name, options)[0]
+    existing = _described_cluster(run, file.config)
+    if existing is None:
+        # Only an exported file has an ID. Its name then has to go too, along with that ID.
+        name = "" if file.config.cluster_id else file.config.name
+        return new_config(name, options)[0]
+    config = file.config if file.config.nodes else complete_file(file.config, options, existing)
+    check_contradictions(existing, replace(options, config=config), ephemeral=False)
+    try:
+        reject_identity_fields("", config)
+    except ContradictionError as error:
+        run.out.warn(
+            f"the file is valid only for the existing cluster {existing.name!r}",
+            hint=f"to create another cluster from it, {error.hint}",
+        )
+    return config
+
+
+def _described_cluster(run: Invocation, file: ClusterConfig) -> ClusterConfig | None:
+    """Return the configuration of the selected cluster if `file` has its ID, or else None."""
+    if file.cluster_id:
+        with suppress(ClusterNotFoundError):
+            if run.engine.config.cluster_id == file.cluster_id:
+                return run.engine.config
+    return None
 
 
 @command("show", needs=Capability.SETTINGS)
@@ -360,7 +387,8 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
             "miss earlier writes until the replicas converge"
         )
         run.out.note("hint: run `kvctl wait converged` to wait until the replicas have converged")
-    if any(name.startswith("quorum.") for name in settings):
+    sets_quorum = any(name.startswith("quorum.") for name in settings)
+    if sets_quorum:
         after = msgspec.structs.replace(before, quorum=quorum)
         if note := stale_reads_note(after):
             run.out.note(note)
@@ -370,7 +398,12 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
         run.out.note(describe_allow_stale(run.builtin().config))
     confirmed_by = ",".join(change.confirmed) or "-"
     row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
-    run.out.action_result(change, Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row]))
+    table = Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row])
+    if not sets_quorum and run.out.format is OutputFormat.TABLE:  # Scripts rely on the quorum row.
+        values = run.engine.settings(*settings)
+        rows = [(name, _format_value(run, values[name])) for name in settings]
+        table = Table(("SETTING", "VALUE"), rows)
+    run.out.action_result(change, table)
     return ExitCode.NO if change.unconfirmed else ExitCode.DONE
 
 

@@ -21,7 +21,7 @@ from kvctl_node.config.parsing import (
 )
 from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.config.sections import AutoscaleConfig
-from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
+from kvctl_node.config.suggestions import simplify_reason, top_level_hint, unknown_field_hint
 from kvctl_node.errors import ConfigError
 
 _BYTES_MAX = 16 * 1024 * 1024
@@ -48,7 +48,7 @@ def parse_config(
         else:
             config = read_json(text, _JSON_DECODER)
     except DECODE_ERRORS as error:
-        raise _invalid_config_error(source, error, text) from error
+        raise _invalid_config_error(source, error, text, toml=toml) from error
     try:
         config.validate()
     except ConfigError as error:
@@ -59,17 +59,18 @@ def parse_config(
     return config
 
 
-def _invalid_config_error(source: str, error: Exception, text: bytes) -> ConfigError:
+def _invalid_config_error(source: str, error: Exception, text: bytes, *, toml: bool) -> ConfigError:
     reason = simplify_reason(describe_decode_error(error, text))
     if reason == "missing required field `nodes`":
         return ConfigError(
             f"{source} does not define any nodes",
             hint='add a [[nodes]] section for each node, with a name such as name = "n1"',
         )
-    return ConfigError(
-        f"{source} is not a valid configuration: {reason}",
-        hint=unknown_field_hint(error, ClusterConfig),
-    )
+    hint = unknown_field_hint(error, ClusterConfig)
+    if reason.endswith("in `replicas[...]`"):  # This section accepts any name, as a data center's.
+        with suppress(*DECODE_ERRORS):  # The text may have a syntax error further on.
+            hint = top_level_hint(_read_document(text, toml=toml)["replicas"], ClusterConfig)
+    return ConfigError(f"{source} is not a valid configuration: {reason}", hint=hint)
 
 
 def _parse_without_nodes(text: bytes, *, toml: bool, source: str) -> ClusterConfig | None:
@@ -86,7 +87,7 @@ def _parse_without_nodes(text: bytes, *, toml: bool, source: str) -> ClusterConf
     try:
         return msgspec.convert({**document, "nodes": []}, ClusterConfig, strict=False)
     except DECODE_ERRORS as error:
-        raise _invalid_config_error(source, error, text) from error
+        raise _invalid_config_error(source, error, text, toml=toml) from error
 
 
 def _read_document(text: bytes, *, toml: bool) -> dict[str, Any]:

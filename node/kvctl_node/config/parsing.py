@@ -68,6 +68,7 @@ _LINE = r"\(at line (\d+), column \d+\)$"
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
 _FENCES = ("```", "~~~")
 _FENCE_CAUSE = ": this is a Markdown code fence; delete the fence lines around the content"
+_BARE_WORD = r"=\s*([A-Za-z][\w-]*)\s*(?:#.*)?$"
 _INVALID = r"invalid character \(byte (\d+)\)$"
 _TOML_STRING_OR_COMMENT = (
     rb'(?s)"""(?:[^"\\]++|\\.|"(?!""))*+"*|"(?:[^"\\\n]++|\\.)*+"?'
@@ -196,6 +197,8 @@ def _describe_error_location(message: str, data: bytes) -> str:
         excerpt = data[int(position[1]) :][:20].decode(errors="replace").splitlines()
         if excerpt and excerpt[0].startswith(_FENCES):
             return _FENCE_CAUSE
+        if excerpt and (boolean := re.match(r"(True|False)\b", excerpt[0])):
+            return _describe_bare_word(boolean[0])
         return f": {excerpt[0]!r}" if excerpt else ""
     line = re.search(_LINE, message)
     if line:
@@ -207,7 +210,17 @@ def _describe_error_location(message: str, data: bytes) -> str:
                 return (
                     f": {character!r} is {_LOOKALIKES[character]}, probably pasted from a web page"
                 )
+        word = re.search(_BARE_WORD, lines[int(line[1]) - 1])
+        if word and message.startswith("Invalid value"):
+            return _describe_bare_word(word[1])
     return ""
+
+
+def _describe_bare_word(word: str) -> str:
+    """Return a suffix that shows how to write a value that was copied from `kvctl config get`."""
+    if word.lower() in ("true", "false"):
+        return f": write `{word.lower()}` instead of `{word}`; booleans in a file are lowercase"
+    return f': write `"{word}"` instead of `{word}`; strings in a file need quotes'
 
 
 def has_lone_surrogate(data: bytes) -> bool:

@@ -59,14 +59,34 @@ def unknown_field_hint(error: BaseException, kind: type) -> str:
     unknown = re.search(_UNKNOWN_FIELD, str(error))
     if unknown is None:
         return ""
-    current_type = msgspec.inspect.type_info(kind)
+    root = current_type = msgspec.inspect.type_info(kind)
     for segment in re.finditer(_PATH_SEGMENT, unknown[2] or ""):
         current_type = _child_type(current_type, segment[1])
     names = _fields(current_type)
-    for section, content in names.items():
+    for section, content in (*names.items(), *_fields(root).items()):
         if unknown[1] in _fields(content):
             return f"move `{unknown[1]}` to the [{section}] section"
-    return did_you_mean(unknown[1], names) or f"use one of these fields: {', '.join(names)}"
+    return (
+        top_level_hint([unknown[1]], kind)
+        or did_you_mean(unknown[1], names)
+        or f"use one of these fields: {', '.join(names)}"
+    )
+
+
+def top_level_hint(misplaced: Iterable[str], kind: type) -> str:
+    """Return a hint for the names in a section that are top-level settings of `kind`, or "".
+
+    In TOML, a setting that is appended to a file becomes part of the last section.
+    """
+    fields = _fields(msgspec.inspect.type_info(kind))
+    names = [f"`{name}`" for name in misplaced if name in fields and not _is_section(fields[name])]
+    return f"move {', '.join(names)} to the top level, above the first section" if names else ""
+
+
+def _is_section(kind: msgspec.inspect.Type) -> bool:
+    if isinstance(kind, msgspec.inspect.ListType | msgspec.inspect.VarTupleType):
+        kind = kind.item_type
+    return isinstance(kind, msgspec.inspect.StructType | msgspec.inspect.DictType)
 
 
 def _fields(kind: msgspec.inspect.Type) -> dict[str, msgspec.inspect.Type]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import tempfile
 from pathlib import Path
@@ -14,10 +15,12 @@ from msgspec.structs import replace
 
 from kvctl.cluster.config.explain import explain, may_miss_earlier_writes
 from kvctl.cluster.engine import BuiltinEngine
+from kvctl.paths import cluster_directory
 from kvctl.schemas.settings import QuorumChange
 from kvctl.text.write_waits import MISSED_WRITE, WRITE_RULES
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.loader import load_config
+from kvctl_node.runtime.curve_keys import create_keys
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 
@@ -225,6 +228,59 @@ def test_show_prints_the_configuration_the_cluster_uses(kvctl: Command) -> None:
     document = kvctl("config", "show", "-o", "json").document
     assert document["quorum"] == {"n": 3, "r": 2, "w": 2, "mode": "sloppy"}
     assert "nodes.n1.client_port\t7001" in kvctl("config", "show").text.splitlines()
+
+
+def test_check_names_every_field_that_ties_an_exported_file_to_its_cluster(kvctl: Command) -> None:
+    make_cluster()
+    exported = kvctl("config", "show", "-o", "json").document
+    own = kvctl("config", "check", "-", stdin=json.dumps(exported).encode())
+    assert own.code == 0 and "valid only for the existing cluster" in own.stderr
+    changed = json.dumps(exported | {"partitions": 64, "allow_stale": True}).encode()
+    outcome = kvctl("config", "check", "-", stdin=changed)
+    assert outcome.code == 1 and "partitions" in outcome.stderr and "allow_stale" in outcome.stderr
+
+    foreign = json.dumps(exported | {"cluster_id": "f" * 32, "made_at": "1:2:/there"}).encode()
+    checked = kvctl("config", "check", "-", stdin=foreign)
+    started = kvctl("-c", "other", "up", "--config", "-", stdin=foreign)
+    assert (checked.code, started.code) == (1, 2)
+    assert checked.stderr == started.stderr
+    assert all(field in checked.stderr for field in ("name", "cluster_id", "made_at"))
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("[quorum]\nr = 1\nallow_stale = true", "move `allow_stale` to the top level"),
+        ('[[nodes]]\nname = "n1"\nlinearizable = ["a"]', "move `linearizable` to the top level"),
+        ('[replicas]\na = 3\nlevel = "each"', "move `level` to the top level"),
+        ("[timing]\nr = 1", "move `r` to the [quorum] section"),
+        ("[quorum]\nreplicas = 3", "use one of these fields: n,"),
+        ("[quorum]\nnodes = 3", "did you mean `mode`?"),
+        ("allow_stale = True", "write `true` instead of `True`"),
+        ('{"allow_stale": False}', "write `false` instead of `False`"),
+        ("[quorum]\nmode = strict # safer", 'write `"strict"` instead of `strict`'),
+    ],
+)
+def test_check_says_how_to_correct_a_setting(kvctl: Command, text: str, advice: str) -> None:
+    outcome = kvctl("config", "check", "-", stdin=text.encode())
+    assert outcome.code == 1 and advice in outcome.stderr
+
+
+def test_set_shows_the_quorums_on_a_terminal_only_if_it_changes_them(kvctl: Command) -> None:
+    make_cluster()
+    create_keys(cluster_directory("shop").keys, ["n1", "n2", "n3", "n4", "n5"])
+    change = ("config", "set", "autoscale.max=9")
+    assert kvctl(*change, "-o", "table").text.split() == ["SETTING", "VALUE", "autoscale.max", "9"]
+    assert kvctl(*change).text == "3\t2\t2\tsloppy\t-\n"
+    assert "MODE" in kvctl(*change, "r=1", "-o", "table").text
+
+
+def test_the_title_of_status_shows_allow_stale(kvctl: Command) -> None:
+    make_cluster()
+    create_keys(cluster_directory("shop").keys, ["n1", "n2", "n3", "n4", "n5"])
+    assert "allow_stale" not in kvctl("status", "-o", "table").text
+    kvctl("config", "set", "allow_stale=true")
+    assert "sloppy, allow_stale" in kvctl("status", "-o", "table").text
 
 
 def test_set_applies_quorum_settings_and_reports_unconfirmed_nodes(
