@@ -315,6 +315,17 @@ def test_with_lock_is_not_held_by_a_background_child(script):
             os.killpg(job.pid, signal.SIGKILL)
 
 
+@pytest.mark.ci
+def test_the_trap_stops_a_script_at_ctrl_c(script):
+    script.client.put(script.prefix, "kept")
+    line = 'kvctl watch --initial -- "$1"; kvctl del -- "$1"'
+    with script.start(script.prefix, line=line) as process:
+        process.stdout.readline()
+        os.killpg(process.pid, signal.SIGINT)
+        assert process.wait() == 130
+    assert script.client.get(script.prefix).value == b"kept"
+
+
 @pytest.mark.long
 def test_every_recipe_fails_without_a_quorum_and_changes_nothing(script, cluster):
     prefix, key = script.prefix, script.prefix + "doc"
