@@ -15,10 +15,10 @@ from kvctl.errors import NodeStartError
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings, load_settings, save_settings
 from kvctl.paths import ClusterDirectory, write_private_file
+from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import ConfigError
 
 PASSWORD_FILE: Final = "gateway.password"
-LUPA_HINT: Final = "run `pip install lupa`, or install kvctl with its `lua` extra"
 _PORT_MAX: Final = 65535
 SettingsT = TypeVar("SettingsT", GatewaySettings, HttpGatewaySettings)
 
@@ -118,7 +118,7 @@ class _Redis(GatewayKind[GatewaySettings]):
     def check(self, settings: GatewaySettings) -> None:
         super().check(settings)
         if settings.scripts and find_spec("lupa") is None:
-            raise NodeStartError("Lua scripts require the lupa package", hint=LUPA_HINT)
+            raise NodeStartError("Lua scripts require the lupa package", hint=extra_hint("lua"))
         if not settings.password() and settings.scripts:
             raise ConfigError(
                 "Lua scripts require a password",
@@ -154,7 +154,7 @@ class _Http(GatewayKind[HttpGatewaySettings]):
         if not self.is_installed():
             raise NodeStartError(
                 "the HTTP gateway requires the aiohttp package",
-                hint="run `pip install aiohttp`, or install kvctl with its `http` extra",
+                hint=extra_hint("http"),
             )
         super().check(settings)
         settings.token()

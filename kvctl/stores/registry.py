@@ -7,6 +7,7 @@ from importlib.util import find_spec
 
 from kvctl.stores.etcd import EtcdTarget
 from kvctl.stores.target import DEFAULT_OPTIONS, RequestOptions, Target
+from kvctl.text.install_hints import extra_hint, install_hint
 from kvctl.text.store_url import StoreUrl, parse_url
 from kvctl_node.errors import InvalidRequestError
 
@@ -45,7 +46,7 @@ def _require_library(name: str) -> None:
     if find_spec(name) is None:
         raise InvalidRequestError(
             f"the {name} client library is not installed",
-            hint="run `pip install 'kvctl[targets]'`",
+            hint=extra_hint("targets"),
         )
 
 
@@ -62,5 +63,5 @@ def require_cassandra_driver() -> None:
     except DependencyException as error:
         raise InvalidRequestError(
             "the Cassandra driver has no event loop: neither libev nor asyncore is available",
-            hint="run `pip install pyasyncore`",
+            hint=install_hint("pyasyncore"),
         ) from error

@@ -6,6 +6,7 @@
 * `wrap`: word-wraps messages and commands for narrow terminals.
 * `code_spans`: keeps inline code on one line when a library wraps the text.
 * `command_hints`: builds the kvctl commands that hints suggest.
+* `install_hints`: builds the commands that install optional packages.
 * `shell_split`: splits a command line into arguments.
 * `shell_script`: reads shell-quoted commands from a stream.
 * `dashes`: recognizes an option whose hyphens were replaced with a dash.

@@ -14,6 +14,7 @@ import psutil
 from kvctl.cassandra.local.install import DEFAULT_VERSION
 from kvctl.cassandra.local.settings import INITIAL_HEAP_MB, Settings, chosen_heap_mb
 from kvctl.errors import NodeStartError
+from kvctl.text.install_hints import extra_hint
 from kvctl.text.plural import pluralize
 
 JAVA_VERSIONS = {"4.1": (11,), "5.0": (11, 17)}
@@ -27,7 +28,7 @@ def check_driver() -> None:
     if find_spec("cassandra") is None:
         raise NodeStartError(
             "the Cassandra engine needs the cassandra-driver package",
-            hint="run `pip install 'kvctl[targets]'`",
+            hint=extra_hint("targets"),
         )
 
 

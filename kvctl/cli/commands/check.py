@@ -60,6 +60,7 @@ from kvctl.stores.target import EVENTUAL_GUARANTEES
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
+from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import InvalidRequestError
 
 PROGRESS_INTERVAL_S = 2.0
@@ -412,6 +413,5 @@ def save_report(
         run.out.note(f"wrote the report to {directory.report_path}")
     else:
         run.out.note(
-            f"saved the history in {directory.path}; "
-            "run `pip install jinja2 matplotlib` to enable HTML reports"
+            f"saved the history in {directory.path}; {extra_hint('report')} to enable HTML reports"
         )

@@ -18,6 +18,7 @@ from importlib.util import find_spec
 from kvctl.dashboard.web.origin_policy import HOST
 from kvctl.errors import KvctlError
 from kvctl.terminal.streams import wait_for_hangup
+from kvctl.text.install_hints import extra_hint
 
 DEFAULT_PORT = 8765
 STANDARD_INPUT = 0
@@ -61,7 +62,7 @@ def serve(command: str, *, port: int, title: str, announce: Callable[[str], None
     if find_spec("textual_serve") is None:
         raise WebServerError(
             "the web dashboard requires the textual-serve package",
-            hint="run `pip install textual-serve`",
+            hint=extra_hint("web"),
         )
     from kvctl.dashboard.web.server import run_server  # noqa: PLC0415 - may not be installed
 

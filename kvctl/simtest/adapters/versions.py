@@ -13,6 +13,7 @@ from importlib import metadata
 
 from kvctl.errors import SimulationError
 from kvctl.simtest.runs.run import current_actor
+from kvctl.text.install_hints import install_hint
 
 __tracebackhide__ = True
 
@@ -39,8 +40,9 @@ def is_tested(package: str) -> bool:
     return installed_version(package) in TESTED_VERSIONS[package]
 
 
-def install_hint(package: str) -> str:
-    return f"run `pip install {package}=={TESTED_VERSIONS[package][-1]}` to get a tested version"
+def tested_version_hint(package: str) -> str:
+    requirement = f"{package}=={TESTED_VERSIONS[package][-1]}"
+    return f"{install_hint(requirement)} to get a tested version"
 
 
 @contextmanager
@@ -51,7 +53,7 @@ def private_api(package: str) -> Iterator[None]:
     except (AttributeError, ImportError, TypeError) as cause:
         error = SimulationError(
             f"`kvctl.simulate` does not work with {package} {installed_version(package)}: {cause}",
-            hint=install_hint(package),
+            hint=tested_version_hint(package),
         )
         error.__cause__ = cause
         if actor := current_actor.get():

@@ -21,7 +21,6 @@ from fakeredis._socket import FakeSocket
 from fakeredis._socket._resp import extract_command
 from fakeredis.model import is_write_command
 
-from kvctl.gateway.gateway_types import LUPA_HINT
 from kvctl.gateway.redis.atomic_commands import ATOMIC_COMMANDS, add_floats
 from kvctl.gateway.redis.bit_commands import BIT_COMMANDS
 from kvctl.gateway.redis.block import Block, BlockAbortedError
@@ -31,6 +30,7 @@ from kvctl.gateway.redis.read_modify_write import ABSENT, Entry
 from kvctl.gateway.redis.resp_encoder import OK, bulk, encode, error
 from kvctl.gateway.redis.snapshot import Snapshot
 from kvctl.gateway.settings import HOST, REDIS_PORT
+from kvctl.text.install_hints import extra_hint, install_hint
 from kvctl_node.errors import InvalidRequestError
 
 _VALUE_BYTES_MAX = 512 << 20
@@ -92,9 +92,9 @@ class CorrectedSocket(FakeSocket):
         except SimpleError:
             function = None
         if cmd_name.startswith(("eval", "script")) and not _HAS_LUA:
-            self._lack(f"Lua scripts without the lupa package; {LUPA_HINT}")
+            self._lack(f"Lua scripts without the lupa package; {extra_hint('lua')}")
         if function is None and cmd_name.startswith("json.") and not find_spec("jsonpath_ng"):
-            self._lack("JSON commands without jsonpath-ng; run `pip install jsonpath-ng`")
+            self._lack(f"JSON commands without jsonpath-ng; {install_hint('jsonpath-ng')}")
         if function is None or cmd_name in _INEFFECTIVE:
             self._lack(f"the command {cmd_name.upper()}")
         return function, signature

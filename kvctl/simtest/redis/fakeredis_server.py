@@ -21,7 +21,7 @@ from fakeredis.model import ExpiringMembersSet
 from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, ScriptLimits
 from kvctl.gateway.redis.resp_encoder import NULL, OK
 from kvctl.gateway.settings import HOST, REDIS_PORT
-from kvctl.simtest.adapters.versions import install_hint, is_tested, private_api
+from kvctl.simtest.adapters.versions import is_tested, private_api, tested_version_hint
 from kvctl.simtest.faults.expiries import Field, KeyUse
 from kvctl.simtest.redis.backend import Executed, LackingFeatureError, Listener
 from kvctl.simtest.redis.before_images import BeforeImages, RevertibleDatabase
@@ -246,7 +246,7 @@ class _Session(RefusingSocket):
         except Exception as error:
             if self.lacking:
                 raise LackingFeatureError(self.lacking) from error
-            hint = "" if is_tested("fakeredis") else install_hint("fakeredis")
+            hint = "" if is_tested("fakeredis") else tested_version_hint("fakeredis")
             raise LackingFeatureError(f"fakeredis raised {error!r}", hint) from error
         finally:
             self._output = None

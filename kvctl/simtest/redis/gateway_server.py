@@ -17,7 +17,6 @@ from typing import NamedTuple
 from kvctl.client.client import Client
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult
-from kvctl.gateway.gateway_types import LUPA_HINT
 from kvctl.gateway.redis.block import Block, BlockAbortedError
 from kvctl.gateway.redis.command_context import GatewayContext
 from kvctl.gateway.redis.connection_commands import CONNECTION_COMMANDS
@@ -34,6 +33,7 @@ from kvctl.sim.tasks import Signal, Task
 from kvctl.simtest.faults.expiries import KeyUse
 from kvctl.simtest.redis.backend import Executed, LackingFeatureError, Listener
 from kvctl.simtest.runs.run import Run
+from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError, StoreError
 from kvctl_node.protocol.client_messages import ClientConditionalPut, ClientPut, ClientRequest
 
@@ -197,7 +197,9 @@ class GatewayServer(GatewayContext):
         try:
             return LuaInterpreter(self.run.schedule.seed)
         except ImportError as error:
-            raise UnsupportedError(f"Lua scripts require the lupa package; {LUPA_HINT}") from error
+            raise UnsupportedError(
+                f"Lua scripts require the lupa package; {extra_hint('lua')}"
+            ) from error
 
     def _run_block(self, block: Block, watch: Watch) -> bytes:
         while True:

@@ -16,6 +16,7 @@ from kvctl.simtest.redis.backend import Server
 from kvctl.simtest.redis.client_patches import SimulatedRedis
 from kvctl.simtest.redis.gateway_server import GatewayServer
 from kvctl.simtest.runs.run import Run
+from kvctl.text.install_hints import extra_hint, install_hint
 
 __tracebackhide__ = True
 
@@ -38,14 +39,14 @@ def _client_libraries() -> list[str]:
     """Return the names of the installed clients. Raises `SimulationError`."""
     names = [name for name in ("redis", "valkey") if find_spec(name)]
     if not names:
-        raise SimulationError("`redis=True` requires redis-py", hint="run `pip install redis`")
+        raise SimulationError("`redis=True` requires redis-py", hint=install_hint("redis"))
     for name in names:
         version = import_module(name).__version__
         if int(re.split(r"\D", version)[0]) < CLIENT_MAJOR_VERSION_MIN:
             raise SimulationError(
                 f"`redis=True` requires {name}-py {CLIENT_MAJOR_VERSION_MIN}.0 or later, "
                 f"but {version} is installed",
-                hint=f"run `pip install --upgrade {name}`",
+                hint=install_hint(f"{name}>={CLIENT_MAJOR_VERSION_MIN}"),
             )
     return names
 
@@ -59,7 +60,7 @@ def simulated_redis(gateway_reason: str, faults: Set[Kind]) -> Iterator[ServeRed
         if gateway_reason:
             server = "kvctl's Redis gateway, whose keys are by default linearizable strings"
             hint = f"this test runs on {server}, because {gateway_reason}; " + (
-                "run `pip install 'kvctl[simulate]'` to get the complete server"
+                f"{extra_hint('simulate')} to get the complete server"
                 if gateway_reason == fakeredis_problem()
                 else "see `kvctl help simulate-reference` for how to use the complete server"
             )

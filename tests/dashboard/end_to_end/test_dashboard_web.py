@@ -67,7 +67,7 @@ def test_missing_textual_serve_is_reported_with_an_install_hint(
     monkeypatch.setattr(launch, "find_spec", lambda _: None)
     with pytest.raises(launch.WebServerError) as caught:
         launch.serve("true", port=8765, title="kvctl", announce=print)
-    assert "pip install textual-serve" in caught.value.hint
+    assert "'textual-serve>=" in caught.value.hint
 
 
 def test_port_in_use_is_reported_before_serving() -> None:

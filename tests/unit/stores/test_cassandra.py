@@ -176,7 +176,7 @@ def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
     result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=False
     )
-    assert "pip install pyasyncore" in result.stdout, result.stderr
+    assert " pyasyncore`" in result.stdout, result.stderr
 
 
 # ------------------------------------------------------------ replica comparison

@@ -50,7 +50,7 @@ def test_a_missing_library_is_named_with_the_extra_that_installs_it(monkeypatch,
     monkeypatch.setattr(registry, "find_spec", lambda name: None if name == library else Mock())
     with pytest.raises(InvalidRequestError, match=library) as caught:
         registry.open_target(f"{library}://a:1")
-    assert "kvctl[targets]" in caught.value.hint
+    assert "'redis>=" in caught.value.hint
 
 
 def test_a_cassandra_driver_without_an_event_loop_is_reported(monkeypatch):

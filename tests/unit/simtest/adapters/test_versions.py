@@ -88,21 +88,21 @@ def test_a_change_in_fakeredis_names_the_version_to_install(name, monkeypatch):
         monkeypatch.delattr(name)
     else:
         monkeypatch.setattr(name, lambda self, renamed: None)
-    assert "pip install fakeredis==2.42.1" in hint_for(lambda: store.hset("k", "a", 1))
+    assert " fakeredis==2.42.1" in hint_for(lambda: store.hset("k", "a", 1))
 
 
 def test_a_change_in_redis_py_names_the_version_to_install(monkeypatch):
     retry = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
     del retry._retries
     client = redis.Redis("127.0.0.1", PORT, retry=retry)
-    assert "pip install redis==" in hint_for(client.ping)
+    assert " redis==" in hint_for(client.ping)
     monkeypatch.delattr(redis, "_parsers")
-    assert "pip install redis==" in hint_for(lambda: asyncio.run(async_store.ping()))
+    assert " redis==" in hint_for(lambda: asyncio.run(async_store.ping()))
 
 
 def test_a_change_in_kombu_names_the_version_to_install(monkeypatch):
     monkeypatch.delattr(pytest.importorskip("kombu.utils.eventio"), "_get_poller")
-    assert "pip install kombu==" in hint_for(store.ping)
+    assert " kombu==" in hint_for(store.ping)
     assert os.fork.__module__ == "posix", "the other patches are removed"
 
 

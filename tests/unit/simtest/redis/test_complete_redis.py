@@ -204,7 +204,7 @@ def test_without_fakeredis_the_gateway_says_how_to_install_it(monkeypatch):
     assert values(lambda: store.incr("n"))[0] == 1
     with pytest.raises(kvctl.SimulationError, match="HSET") as failure:
         values(lambda: store.hset("k", "a", 1))
-    assert "pip install 'kvctl[simulate]'" in failure.value.hint
+    assert "'fakeredis>=" in failure.value.hint
 
 
 @pytest.mark.ci
@@ -388,7 +388,7 @@ def test_the_server_is_the_version_that_the_manual_names():
 
 @pytest.mark.skipif(bool(find_spec("jsonpath_ng")), reason="jsonpath-ng is installed")
 def test_a_json_command_names_the_package_that_it_needs():
-    with pytest.raises(kvctl.SimulationError, match="pip install jsonpath-ng"):
+    with pytest.raises(kvctl.SimulationError, match=r"pip install.* jsonpath-ng"):
         values(lambda: store.json().set("k", "$", 1))
 
 

@@ -118,7 +118,7 @@ def test_a_command_that_the_gateway_lacks_fails_even_if_it_is_swallowed(use, rea
 
 def test_a_missing_lupa_fails_even_if_the_error_is_swallowed(monkeypatch):
     monkeypatch.setitem(sys.modules, "lupa.lua51", None)
-    with pytest.raises(kvctl.SimulationError, match="pip install lupa"):
+    with pytest.raises(kvctl.SimulationError, match=r"pip install.* 'lupa>="):
         simulate(
             lambda: store.pipeline().eval("", 0).execute(raise_on_error=False), redis="gateway"
         )
