@@ -130,7 +130,10 @@ def _check_as_up_would(run: Invocation, file: ConfigFile) -> ClusterConfig:
     if existing is None:
         # Only an exported file has an ID. Its name then has to go too, along with that ID.
         name = "" if file.config.cluster_id else file.config.name
-        return new_config(name, options)[0]
+        config = new_config(name, options)[0]
+        if name and name != run.options.cluster:
+            run.out.note(f"the file is for cluster {name!r}; select it with `-c {name}`")
+        return config
     config = file.config if file.config.nodes else complete_file(file.config, options, existing)
     check_contradictions(existing, replace(options, config=config), ephemeral=False)
     try:

@@ -266,6 +266,13 @@ def test_check_says_how_to_correct_a_setting(kvctl: Command, text: str, advice: 
     assert outcome.code == 1 and advice in outcome.stderr
 
 
+def test_check_says_which_cluster_a_named_file_needs(kvctl: Command) -> None:
+    arguments, text = ("config", "check", "-"), b'name = "billing"'
+    outcome = kvctl(*arguments, stdin=text)
+    assert outcome.code == 0 and "`-c billing`" in outcome.stderr
+    assert kvctl("-c", "billing", *arguments, stdin=text).stderr == ""
+
+
 def test_set_shows_the_quorums_on_a_terminal_only_if_it_changes_them(kvctl: Command) -> None:
     make_cluster()
     create_keys(cluster_directory("shop").keys, ["n1", "n2", "n3", "n4", "n5"])
