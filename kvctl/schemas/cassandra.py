@@ -20,7 +20,7 @@ class CellDocument(Document, kw_only=True):
     value: str
     """The value, encoded as specified by `enc`."""
     enc: Literal["utf-8", "base64"]
-    """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
+    """Encoding of `value`: `utf-8`, or `base64` if binary."""
     version: None
     """Always null, because Cassandra has no vector clocks."""
     dot: None

@@ -27,7 +27,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     capacity: float
     """Relative weight, which determines the node's share of the ring."""
     dc: str = ""
-    """Data center name. Omitted if the cluster has no named data centers."""
+    """Data center name. Omitted without named data centers."""
 
 
 class NodeDocument(Placement, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -90,7 +90,7 @@ class UnavailableKeyspace(Document, kw_only=True):
 
 
 class AvailabilityDocument(Document):
-    """What clients can do, as predicted from the nodes' reports."""
+    """What clients can do, predicted from node reports."""
 
     readable: float
     """Share of the token ranges with a read quorum, on any side of a partition."""
@@ -133,8 +133,7 @@ class StatusDocument(Document, kw_only=True):
     late_links: tuple[LateLinkDocument, ...] | UnsetType = UNSET
     """The late links between nodes that have no `pace`. Present only if there are any."""
     availability: AvailabilityDocument | UnsetType = UNSET
-    """Present only in `kvctl status` on the built-in engine, if a node is impaired or a fault is
-    active, and the ring is known."""
+    """Present only in `kvctl status`, for an impaired built-in cluster whose ring is known."""
 
 
 class BeliefDocument(Document, kw_only=True):
@@ -192,7 +191,7 @@ class OwnerDocument(Document):
     target: float
     """The node's ideal share, given its capacity and the placement constraints."""
     dc: str | UnsetType = UNSET
-    """Data center name. Omitted if the cluster has no named data centers."""
+    """Data center name. Omitted without named data centers."""
 
 
 class RingDocument(Document):
@@ -232,7 +231,7 @@ class PlaceDocument(Document, kw_only=True):
 
     key: str
     partition: int
-    """Index of the token range that contains the key."""
+    """Index of the key's token range."""
     primaries: list[str]
     """The key's primary replicas, in preference list order."""
     fallbacks: list[str]
@@ -430,7 +429,7 @@ class ErrorDetails(Document, kw_only=True):
     value: str | UnsetType | None = UNSET
     """After a failed condition, the key's current value, or null if the key does not exist."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
-    """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
+    """Encoding of `value`: `utf-8`, or `base64` if binary."""
     revision: int | UnsetType | None = UNSET
     """After a failed condition, the key's current revision, which is 0 if the key does not exist.
     Null on Cassandra."""

@@ -23,7 +23,7 @@ class StoredVersion(Document, kw_only=True):
     value: str | None
     """The value, subtotal or element, encoded as specified by `enc`. Null for a tombstone."""
     enc: Literal["utf-8", "base64"]
-    """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
+    """Encoding of `value`: `utf-8`, or `base64` if binary."""
     deleted: bool
     """Whether this version is a tombstone."""
     expires_ms: int | None
@@ -93,7 +93,7 @@ class InspectDocument(Document, kw_only=True):
 
     key: str
     partition: int
-    """Index of the token range that contains the key."""
+    """Index of the key's token range."""
     linearizable: bool
     """Whether the key is linearizable, so that each copy is a Paxos proposal."""
     converged: bool

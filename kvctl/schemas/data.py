@@ -21,7 +21,7 @@ class ExpiryGroupDocument(Document, kw_only=True):
     elements: list[str] | UnsetType = UNSET
     """The set elements in this part, sorted and encoded as specified by `enc`."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
-    """Encoding of `elements`: `utf-8` for text, or `base64` for binary data."""
+    """Encoding of `elements`: `utf-8`, or `base64` if binary."""
     expires_ms: int | UnsetType = UNSET
     """Unix time in milliseconds at which this part expires. Absent if it never does."""
 
@@ -33,7 +33,7 @@ class VersionDocument(Document, kw_only=True):
     """The value, encoded as specified by `enc`. Null for a tombstone or a set. A counter's value
     is its total in decimal."""
     enc: Literal["utf-8", "base64"]
-    """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
+    """Encoding of `value`: `utf-8`, or `base64` if binary."""
     version: list[Dot]
     """The key's vector clock, as `[node, counter]` pairs sorted by node.
 
@@ -82,7 +82,7 @@ class ExplanationDocument(Document, kw_only=True):
     """The nodes that took part in a read, and their responses."""
 
     partition: int
-    """Index of the token range that contains the key."""
+    """Index of the key's token range."""
     primaries: list[str]
     """The key's primary replicas, in preference list order."""
     fallbacks: list[str]
@@ -150,7 +150,7 @@ class WriteExplanationDocument(Document, kw_only=True):
     """The nodes that took part in a write."""
 
     partition: int
-    """Index of the token range that contains the key."""
+    """Index of the key's token range."""
     primaries: list[str] | None
     """The key's primary replicas, or null if they are unknown."""
     storage: dict[str, WritePathDocument | None]
@@ -257,7 +257,7 @@ class RecordContent(Document, kw_only=True):
     expiring_value: str | UnsetType = UNSET
     """Present instead of `value` if the value expires."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
-    """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
+    """Encoding of `value`: `utf-8`, or `base64` if binary."""
     expires_ms: int | UnsetType = UNSET
     """Unix time in milliseconds at which `expiring_value` expires."""
     siblings: list[VersionDocument] | UnsetType = UNSET

@@ -28,7 +28,7 @@ class SetUpdateRequest(Document):
     remove: tuple[str, ...] = ()
     """Elements to remove."""
     enc: Literal["utf-8", "base64"] = "utf-8"
-    """Encoding of the elements: `utf-8` for text, or `base64` for binary data."""
+    """Encoding of the elements: `utf-8`, or `base64` if binary."""
 
 
 class HttpHealthDocument(Document):

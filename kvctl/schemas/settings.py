@@ -117,4 +117,4 @@ class ExplainDocument(Document, kw_only=True):
     """The replicas that each kind of write waits for."""
     guarantees: list[GuaranteeDocument]
     levels: list[LevelDocument] | UnsetType = UNSET
-    """The behavior of each consistency level. Omitted if the cluster has no named data centers."""
+    """The behavior of each consistency level. Omitted without named data centers."""
