@@ -99,6 +99,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.paths import ClusterDirectory as ClusterDirectory
     from kvctl.paths import MadeAt as MadeAt
     from kvctl.schemas.base import Document as Document
+    from kvctl.schemas.cluster import AvailabilityDocument as AvailabilityDocument
     from kvctl.schemas.cluster import BlockedBy as BlockedBy
     from kvctl.schemas.cluster import ChangesDocument as ChangesDocument
     from kvctl.schemas.cluster import DownDocument as DownDocument
@@ -240,6 +241,7 @@ _EXPORTS = {
     "kvctl.schemas.base": ("Document",),
     "kvctl.schemas.cluster": (
         "BlockedBy",
+        "AvailabilityDocument",
         "ChangesDocument",
         "DownDocument",
         "GatewayDocument",

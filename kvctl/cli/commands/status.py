@@ -28,7 +28,7 @@ from kvctl.schemas.cluster import AvailabilityDocument, StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.node_names import summarize_list
 from kvctl.text.slow_motion import HOW_TO_END, slow_motion_note
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import StoreError, UnavailableError
 
 STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0
@@ -103,6 +103,10 @@ def _check_quorums(run: Invocation, status: ClusterStatus, *, is_check: bool) ->
         ring = run.engine.ring(timeout_s=run.request_timeout_s if is_check else _timeout_s(run))
     except (ClusterUnreachableError, UnavailableError) as error:
         return QuorumHealth((f"cannot fetch the ring: {error.message}",) if is_check else ())
+    except StoreError:
+        if is_check:
+            raise
+        return QuorumHealth()  # An optional remark must not cost the user the table.
     assert isinstance(ring, PartitionedRing)
     return check_quorums(status, run.engine.config, ring.active)
 
