@@ -15,11 +15,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, MutableMapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from pathlib import Path
 
 import pytest
 
 from tests.mutation.mutants import Mutant
-from tests.mutation.suite import SKIPPED, Suite
+from tests.mutation.suite import SKIPPED, Suite, words
 from tests.mutation.traces import Traces
 
 TEST_FAILED, RUNNER_CRASHED = 70, 1
@@ -28,6 +29,8 @@ TIMEOUT_FACTOR, TIMEOUT_EXTRA_S = 5, 2.0
 """A test hangs if it uses this multiple of its traced CPU time, plus the extra seconds."""
 BLOCKED_EXTRA_S = 5.0
 """The extra seconds in the same limit on elapsed time, which ends a deadlock."""
+UNIQUE_WORD_ODDS = 200
+"""The odds of a kill that are shared among the test files that have a word of the mutant."""
 
 
 class Verdict(StrEnum):
@@ -93,14 +96,21 @@ class Runner:
         """
         in_function, in_module = self._kills[mutant.function.id], self._kills[mutant.function.path]
         cpu_s = {test: self._traces.by_test[test].cpu_s for test in self._traces.covering(mutant)}
-        costs, file_cpu_s = {}, Counter()
+        costs, file_cpu_s, affinity = {}, Counter(), self._affinity(mutant)
         for test in sorted(cpu_s, key=cpu_s.get):
             file = self._suite.items[test].path
             file_cpu_s[file] += cpu_s[test]
-            is_namesake = file.stem.endswith(mutant.function.path.stem)
-            odds = 1 + 100 * (test in in_function) + 10 * (test in in_module) + 10 * is_namesake
+            odds = 1 + 100 * (test in in_function) + 10 * (test in in_module) + affinity[file]
             costs[test] = file_cpu_s[file] / odds
         return sorted(costs, key=costs.get)
+
+    def _affinity(self, mutant: Mutant) -> Counter[Path]:
+        """Rate the test files by the rare words that they share with the change and its module."""
+        affinity: Counter[Path] = Counter()
+        for word in words(f"{mutant.function.path.stem} {mutant.function.name} {mutant.diff()}"):
+            files = self._suite.files_by_word.get(word, ())
+            affinity.update(dict.fromkeys(files, UNIQUE_WORD_ODDS // max(1, len(files))))
+        return affinity
 
     def _run(self, mutant: Mutant, tests: list[str], result: Result) -> None:
         def passing_tests() -> Iterator[str]:

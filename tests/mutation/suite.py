@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import inspect
 import os
+import re
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from itertools import pairwise
@@ -23,18 +25,28 @@ SKIPPED = "skipped"
 _SOCKET_PARENT = "kvctl_node.runtime.transport.unix_sockets.PARENT_DIRECTORY"
 
 
+def words(source: str) -> set[str]:
+    """Return the identifiers in some code, and the words that they are made of."""
+    return {*re.findall(r"\w+", source), *re.findall(r"[a-z]+", source)}
+
+
 class Suite:
     """A pytest plugin that collects the tests once, and runs any of them on request."""
 
     def __init__(self, scratch: Path) -> None:
         self.items: dict[str, pytest.Item] = {}
         """The tests, by an ID that changes with their source."""
+        self.files_by_word: dict[str, set[Path]] = defaultdict(set)
+        """The test files that contain each word."""
         self._scratch = scratch
         self._problem = ""
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         source_of = cache(inspect.getsource)
         self.items = {digest(i.nodeid + source_of(i.function)): i for i in session.items}
+        for file in {item.path for item in session.items}:
+            for word in words(file.read_text(encoding="utf-8")):
+                self.files_by_word[word].add(file)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> None:
