@@ -225,7 +225,6 @@ class StaleReader:
         get.missing_primaries = tuple(sorted(stale.reads.keys() - replied))
         get.reply = msgspec.structs.replace(
             replies[0],
-            id=get.request.id,
             content=encode_object(merged),
             replied=replied,
             degraded=True,

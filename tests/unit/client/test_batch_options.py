@@ -155,7 +155,7 @@ def test_put_all_does_not_unpack_a_string_or_a_record(store: SimulatedStore, own
 def test_get_all_does_not_split_a_string(store: SimulatedStore, owner: Any) -> None:
     done: list[Any] = []
     with store.client.batch(on_done=done.append) as batch:
-        for keys in ("user:1", b"user:1"):
+        for keys in ("user:1", b"user:1", "ab"):
             with pytest.raises(InvalidRequestError, match="iterable of keys"):
                 owner.get_all(batch, keys)
         owner.get_all(batch, "k")
