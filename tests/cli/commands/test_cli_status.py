@@ -5,6 +5,7 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.errors import ClusterUnreachableError
@@ -64,6 +65,28 @@ def test_the_reported_shares_follow_from_the_replicas_that_are_left() -> None:
     assert status(engine, "--check-quorum").code == 1
 
 
+def test_corruption_is_reported_although_every_node_is_up() -> None:
+    engine = cluster()
+    report = engine.status(timeout_s=1)
+    nodes = list(report.nodes)
+    for index in (0, 1):
+        snapshot = nodes[index].snapshot
+        storage = replace(snapshot.storage, corrupt_sstables=1)
+        nodes[index] = replace(
+            nodes[index], snapshot=replace(snapshot, state="corrupt", storage=storage)
+        )
+    engine.status = Mock(return_value=replace(report, nodes=tuple(nodes)))
+    stderr = status(engine).stderr
+    assert "may have no read quorum: corrupt SSTables on n1, n2" in stderr
+    assert "all keys are available" not in stderr
+
+
+def test_linearizable_keys_are_described_apart_from_plain_ones() -> None:
+    settings = parse_settings(["partitions=16", "nodes=5", "linearizable=lock:"])
+    stderr = status(LabEngine(Run(settings, ("crash n1", "crash n2")))).stderr
+    assert "no majority for linearizable keys" in stderr and "% of plain keys" in stderr
+
+
 def test_no_responding_node_means_no_quorum() -> None:
     problems = ["no quorum: no node is responding"]
     engine = cluster("crash n1", "crash n2", "crash n3")
@@ -79,7 +102,7 @@ def test_each_side_of_a_partition_is_described() -> None:
 @pytest.mark.parametrize(
     ("effect", "sentence", "code"),
     [
-        ({"delay_ms": 3000}, "client links to n1,n2,n3 are too slow", 1),
+        ({"delay_ms": 3000}, "at least 6s, and the default timeout is 5s", 1),
         ({"delay_ms": 2500}, "client links to n1,n2,n3 are too slow", 1),
         ({"drop": True}, "clients are cut off from n1,n2,n3", 1),
         ({"delay_ms": 2000}, "all keys are available", 0),

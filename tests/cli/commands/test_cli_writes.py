@@ -14,7 +14,7 @@ from kvctl.cli.app import find_command
 from kvctl.cli.commands import delete_prefix
 from kvctl.client import Client, GetResult
 from kvctl.transfer.backup import write_backup
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, UnavailableError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
 from tests.support.simulated_store import CONFIG, SimulatedStore
@@ -77,6 +77,15 @@ def test_resolve_stores_a_value_that_is_not_evidently_a_second_key(
     simulated.client.put("single", "eggs")
     assert kvctl("resolve", "head", value).code == 0
     assert simulated.values("head") == [value.encode()]
+
+
+def test_resolve_looks_for_a_second_key_through_the_chosen_node(
+    kvctl: Command, store: FakeClient
+) -> None:
+    store.objects["cart"] = stored_object(b"eggs", b"milk")
+    store.failures["both"] = UnavailableError("no quorum")
+    assert kvctl("resolve", "cart", "both", "--via", "n2").code == 0
+    assert store.calls_to("get")[-1] == ("both", {"via": "n2", "repair": "none"})
 
 
 def test_get_ends_a_value_with_one_newline_on_request(

@@ -34,7 +34,7 @@ def test_the_command_reaches_the_running_environment(
 ) -> None:
     monkeypatch.setattr(sys, "executable", "/my env/bin/python")
     monkeypatch.setattr(sys, "prefix", "/my env")
-    monkeypatch.setattr(install_hints, "find_spec", lambda _: object() if has_pip else None)
+    monkeypatch.setattr(install_hints, "find_spec", {"pip": object() if has_pip else None}.get)
     monkeypatch.setattr("shutil.which", programs.get)
     command = command.replace("PYTHON", "'/my env/bin/python'")
     assert install_hint("redis>=6", "lupa") == f"run `{command} 'redis>=6' lupa`"
