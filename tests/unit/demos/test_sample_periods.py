@@ -1,4 +1,4 @@
-"""Tests that each sample counts the requests of its documented period, on a virtual clock."""
+"""Tests for the period of each sample, and for its wait for requests, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -7,15 +7,18 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from time import sleep
 from typing import Any, NamedTuple
+from unittest.mock import Mock
 
 import pytest
 
+from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.progress import Phase, Snapshot
 from kvctl.demos import workload
 from kvctl.demos.child_process import ChildResult
 from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import load_scenario
+from kvctl.errors import KvctlError
 from kvctl.schemas.demos import Result, Verdict
 from tests.support.demos import equals, step, write_scenario
 
@@ -30,19 +33,29 @@ class VirtualCluster(ScenarioReporter):
     def __init__(self) -> None:
         self.failures: list[bool] = []
         """Whether the requests of each second so far have failed."""
-        self.periods: list[str] = []
+        self.output: list[str] = []
+        self.notes: list[str] = []
         self._is_down = False
 
     def pause(self, seconds: float) -> None:
         self.failures += [self._is_down] * int(seconds)
+        if seconds < 1:
+            sleep(0.0005)  # The runner is polling, perhaps for a workload's thread.
 
     def execute(self, arguments: Sequence[str], *_: object) -> CommandResult:
         self._is_down = {"kill": True, "start": False}.get(arguments[0], self._is_down)
         self.pause(COMMAND_S)
         return CommandResult(0, b"", "")
 
+    def on_output(self, lines: Sequence[str]) -> None:
+        self.output += lines
+
     def on_notes(self, notes: Sequence[str]) -> None:
-        self.periods += [note for note in notes if note.startswith("period")]
+        self.notes += notes
+
+    @property
+    def periods(self) -> list[str]:
+        return [note for note in self.notes if note.startswith("period")]
 
 
 class VirtualBench:
@@ -83,7 +96,10 @@ class VirtualBench:
         return ChildResult(0, b"", b"", exceeded)
 
 
-def play(steps: Steps, folder: Path) -> tuple[Result, VirtualCluster]:
+def play(
+    steps: Steps, folder: Path, snapshots: Sequence[Snapshot | KvctlError] = ()
+) -> tuple[Result, VirtualCluster]:
+    """Run the steps. Any `snapshots` replace the responses of the benchmark."""
     cluster = VirtualCluster()
     benches: list[VirtualBench] = []
 
@@ -93,6 +109,8 @@ def play(steps: Steps, folder: Path) -> tuple[Result, VirtualCluster]:
 
     scenario = load_scenario(write_scenario(folder, *steps))
     with pytest.MonkeyPatch.context() as patch:
+        if snapshots:
+            patch.setattr(VirtualBench, "snapshot", Mock(side_effect=snapshots))
         patch.setattr(workload, "BenchControl", open_control)
         patch.setattr(workload, "ChildProcess", lambda *_: benches[-1])
         runner = ScenarioRunner(scenario, cluster.execute, cluster, keys={}, pause=cluster.pause)
@@ -181,3 +199,69 @@ def test_the_transcript_names_the_start_of_each_period(tmp_path: Path) -> None:
         "period: 4.0s to 5.0s, since the previous sample",
         "period: 5.0s to 6.0s, since this step began",
     ]
+
+
+def totals(
+    elapsed_s: float, phase: Phase = Phase.MEASURING, *, is_waiting: bool = False, **counts: int
+) -> Snapshot:
+    """Return the totals of a benchmark, in which a request may be waiting since the start."""
+    ages = LatencyHistogram()
+    if is_waiting:
+        ages.record(elapsed_s)
+    return Snapshot(phase, elapsed_s, reads=9, waiting_ages=dict(ages), **counts)
+
+
+WAITING = totals(1, is_waiting=True)
+SILENCE = KvctlError("the benchmark does not respond")
+
+
+@pytest.mark.parametrize(
+    ("snapshots", "fields", "verdict", "reason"),
+    [
+        ([WAITING, WAITING, WAITING, totals(3)], {}, Verdict.HOLDS, "passed"),
+        ([WAITING, WAITING, totals(3, rejected=1)], {}, Verdict.NO, "got 1"),
+        ([WAITING] * 9999, {"timeout": "1ms"}, Verdict.UNDECIDED, "1 request still waiting"),
+        ([WAITING, totals(2, Phase.ENDED, is_waiting=True)], {}, Verdict.UNDECIDED, "for 2s"),
+        ([totals(1, Phase.DRAINING)], {}, Verdict.UNDECIDED, "already ended"),
+        ([WAITING, SILENCE], {}, Verdict.UNDECIDED, "does not respond"),
+        ([SILENCE, totals(1), totals(1)], {"since": "step"}, Verdict.UNDECIDED, "does not respond"),
+    ],
+    ids=["succeeds", "fails", "timeout", "ends", "had ended", "silent", "unknown start"],
+)
+def test_a_sample_waits_for_its_requests_while_it_can(
+    tmp_path: Path, snapshots: list[Any], fields: dict[str, str], verdict: Verdict, reason: str
+) -> None:
+    sample = {"sample": "load", "sleep": "1s", "check": equals(errors=0)} | fields
+    steps = [step("bench", background="load"), sample, {"stop": "load"}]
+    result, _ = play(steps, tmp_path, snapshots)
+    assert (result.verdict, result.checks[0].step) == (verdict, 2)
+    assert reason in result.reason
+
+
+def test_each_attempt_of_a_sample_is_a_row_of_one_table(tmp_path: Path) -> None:
+    sample = {"sample": "load", "sleep": "1s", "within": "1m", "check": equals(errors=0)}
+    steps = [step("bench", background="load"), KILL, START, sample, {"stop": "load"}]
+    result, cluster = play(steps, tmp_path)
+    assert result.verdict is Verdict.HOLDS
+    assert [line.split()[:3] for line in cluster.output] == [
+        ["ELAPSED", "OK", "REJECTED"],
+        ["5.0s", "3", "2"],
+        ["6.0s", "1", "0"],
+    ]
+
+
+def test_wrong_responses_are_reported_despite_show_and_an_early_end(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    summary = {"wrong": 3, "lost": 1, "unchecked": 20}
+    monkeypatch.setattr(workload.BenchWorkload, "summary", lambda _: summary)
+    sample = {"sample": "load", "show": [], "check": equals(errors=0)}
+    steps = [step("bench", background="load"), sample, {"stop": "load"}]
+    _, cluster = play(steps, tmp_path, [totals(1, wrong=2)] * 2)
+    warnings = [note for note in cluster.notes if note.startswith("warning: ")]
+    assert [warning.split(":")[1] for warning in warnings] == [
+        " 2 responses wrong",
+        " 1 key lost",
+        " 3 responses wrong",
+    ]
+    assert warnings[-1].endswith("(in `load`)")
