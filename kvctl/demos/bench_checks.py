@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 from msgspec import to_builtins
@@ -12,7 +11,6 @@ from msgspec.structs import replace
 from kvctl.bench.interval_table import describe_waiting
 from kvctl.demos.assertions import Check, evaluate_check
 from kvctl.demos.bench_sample import Sample
-from kvctl.demos.output_selectors import ValueNotFoundError
 from kvctl.demos.step import Step
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
@@ -79,9 +77,7 @@ def evaluate_sample_check(
         problem = f"{describe_waiting(sample.interval)}; {reached.problem}"
         return Evaluation(replace(reached, problem=problem))
     if waits and not sample.is_complete:
-        with suppress(ValueNotFoundError):  # `evaluate` has reported it.
-            operand = variables.expand_value(operand)
-        for metrics in sample.possible_metrics(operand):
+        for metrics in sample.possible_metrics(variables.expand_value(operand)):
             if evaluate(metrics).verdict is not result.verdict:
                 reason = f"{describe_waiting(sample.interval)}, could change the result"
                 undecided = CheckResult(step, result.claim, Verdict.UNDECIDED, None, reason)

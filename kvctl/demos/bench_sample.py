@@ -78,7 +78,7 @@ class Sample(NamedTuple):
         yield self._with_latencies(slowest)
         yield self._with_latencies(self.end.waiting_ages)
         for outcome in _OUTCOMES:
-            counts = {1, interval.waiting}
+            counts = {interval.waiting}
             if isinstance(count_of_interest, int):
                 so_far = getattr(interval, outcome), interval.errors
                 counts.update(count_of_interest - count for count in so_far)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -15,12 +16,13 @@ import msgspec
 import psutil
 import pytest
 
-from kvctl.demos import child_process, pipelines, workload
+from kvctl.demos import child_process, command_executor, pipelines, workload
 from kvctl.demos.child_process import ChildProcess
 from kvctl.demos.command_executor import RecordedCommand
 from kvctl.demos.step import Step
 from kvctl.demos.step_checks import check_step
 from kvctl.demos.variables import Variables
+from kvctl.processes.job import POLL_INTERVAL_S
 
 A, B, C = "pipe:[1]", "pipe:[2]", "pipe:[3]"
 S1, S2, S3, S4 = (f"socket:[{number}]" for number in range(1, 5))
@@ -39,7 +41,7 @@ class Process:
     stdout: str = "/dev/null"
     stderr: str = "/dev/null"
     on_interrupt: str = "exits"
-    """`exits`, `continues` or `ignores`."""
+    """`exits`, `continues` or `ignores`. With `forbids` or `vanishes`, sending a signal fails."""
     last_words: bytes = b""
     """What it prints when it is interrupted."""
     lingers: bool = False
@@ -70,7 +72,7 @@ def describe(proc: Path, processes: tuple[Process, ...]) -> list[Any]:
         (folder / "fd").mkdir(parents=True)
         for descriptor, target in enumerate((process.stdin, process.stdout, process.stderr)):
             (folder / f"fd/{descriptor}").symlink_to(target)
-        mask = "0000000000001002" if process.on_interrupt == "ignores" else "000000000000fffd"
+        mask = "0000000000001002" if process.on_interrupt == "ignores" else "000000000000001d"
         (folder / "status").write_text(f"Name:\tapp\nSigIgn:\t{mask}\n")
     return list(processes)
 
@@ -83,12 +85,22 @@ def describe(proc: Path, processes: tuple[Process, ...]) -> list[Any]:
         pytest.param((Process(2, stdout=A), Process(3, stdin=B)), set(), id="here document"),
         pytest.param((Process(2, stdout=S1), Process(3, stdin=S2)), {3}, id="socket pair"),
         pytest.param((Process(2, stdout=A), Process(3, stdin=S2)), set(), id="lone socket"),
-        pytest.param((Process(2, stdin=S1, stdout=S2),), set(), id="its own socket"),
         pytest.param(
-            (Process(2, stdout=A), Process(3, stdin=A), Process(4, parent=3), Process(5, parent=4)),
-            {3, 4, 5},
+            (Process(2, stdin=S1, stdout=S2), Process(3, stdin=S3, stdout=S4)), {2, 3}, id="relay"
+        ),
+        pytest.param(
+            (
+                Process(2, stdout=A),
+                Process(3, stdin=A),
+                Process(4, 3),
+                Process(5, 3),
+                Process(6, 4),
+                Process(7, 5),
+            ),
+            {3, 4, 5, 6, 7},
             id="loop",
         ),
+        pytest.param((Process(2, stdin=S1, stdout=S2),), set(), id="its own socket"),
         pytest.param(
             (
                 Process(LEADER, parent=0, stdin=S4),
@@ -131,6 +143,8 @@ class Session(ChildProcess):
         self.interrupted: list[int] = []
         self.timeouts = 0
         """The number of grace periods that have expired."""
+        self.has_daemon = False
+        """Whether a process outside the session keeps the output open."""
 
     def _read_from(self, *_: object) -> None:
         """Read nothing, because `kill` writes the output."""
@@ -148,6 +162,12 @@ class Session(ChildProcess):
 
     def kill(self, pid: int, number: int) -> None:
         [process] = (process for process in self.running if process.pid == pid)
+        if process.on_interrupt == "forbids":
+            self.running.remove(process)
+            raise PermissionError
+        if process.on_interrupt == "vanishes":
+            self.running.remove(process)
+            raise ProcessLookupError
         if number == signal.SIGINT:
             self.interrupted.append(process.number)
             self.stdout += process.last_words
@@ -158,19 +178,22 @@ class Session(ChildProcess):
         if timeout_s > 0 and not condition():
             outputs = {process.stdout for process in self.running} | {"/dev/null"}
             self.running = [item for item in self.running if item.lingers or item.stdin in outputs]
-            self.timeouts += not condition()
-
-    def _is_output_open(self) -> bool:
-        return any(process.stdout != C for process in self.running)
+            self.timeouts += timeout_s > POLL_INTERVAL_S and not condition()
+        is_open = self.has_daemon or any(process.stdout != C for process in self.running)
+        self._pipes = MagicMock(**{"get_map.return_value": {1: None} if is_open else {}})
 
 
 @contextmanager
-def running(session: Session, ready: str = "") -> Iterator[workload.Workload]:
+def running(session: Session, ready: str = "", *options: str) -> Iterator[workload.Workload]:
+    def spawn(argv: list[str], environment: dict[str, str], stdin: bytes, *_: object) -> Session:
+        assert (environment["KVCTL_CLUSTER"], stdin) == ("mine", b"input")
+        return session
+
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(workload, "ChildProcess", lambda *_: session)
+        patch.setattr(workload, "ChildProcess", spawn)
         patch.setattr(RecordedCommand, "is_replaced", lambda *_: True)
         patch.setattr("os.kill", session.kill)
-        program = workload.start_workload("none", ["exec", "--", "app"], b"", ready)
+        program = workload.start_workload("mine", ["exec", *options, "--", "app"], b"input", ready)
         try:
             yield program
         finally:
@@ -182,9 +205,9 @@ def pause(seconds: float) -> None:
     time.sleep(0.0005)
 
 
-def outcome(session: Session, **check: Any) -> tuple[str, str]:
+def outcome(session: Session, *options: str, **check: Any) -> tuple[str, str]:
     """Stop the session, and return the verdict and problem of the first unmet check."""
-    with running(session) as program:
+    with running(session, "", *options) as program:
         observation = program.stop(None, pause)
     check = {"claim": "c", "value": "stdout"} | (check or {"lacks": "ERROR"})
     step = msgspec.convert({"stop": "load", "check": [check]}, Step)
@@ -207,6 +230,8 @@ FAILING_APP = Process(2, stdout=A, last_words=b"ERROR\n")
     ("processes", "interrupted", "timeouts", "verdict", "problem"),
     [
         ((SHELL, APP, TEE), [1, 2], 0, "holds", ""),
+        ((Process(2, on_interrupt="forbids"), SHELL), [1], 0, "holds", ""),
+        ((Process(2, on_interrupt="vanishes"), SHELL), [1], 0, "holds", ""),
         ((SHELL, APP, IGNORING_READER), [1, 2], 0, "holds", ""),
         ((SHELL, FAILING_APP, TEE), [1, 2], 0, "no", "ERROR"),
         ((SHELL, APP, LOOP), [1, 2, 3], 1, "undecided", "still reading"),
@@ -230,7 +255,9 @@ FAILING_APP = Process(2, stdout=A, last_words=b"ERROR\n")
         ),
         ((SHELL, Process(2, on_interrupt="ignores")), [1, 2], 0, "undecided", "terminated"),
         ((SHELL, Process(2, stdout=C, on_interrupt="ignores")), [1, 2], 0, "holds", ""),
+        ((SHELL, Process(2, on_interrupt="continues")), [1, 2], 1, "undecided", "terminated"),
         ((STUBBORN_SHELL,), [1], 1, "undecided", "terminated"),
+        ((Process(LEADER, 0, on_interrupt="ignores"),), [1], 1, "undecided", "terminated"),
     ],
 )
 def test_a_verdict_depends_on_how_the_processes_have_ended(
@@ -286,6 +313,29 @@ def test_incomplete_output_still_decides_the_checks_that_do_not_need_all_of_it(
     assert outcome(session, **check)[0] == verdict
 
 
+def test_json_lines_that_may_be_incomplete_prove_no_absence(proc: Path) -> None:
+    session = Session(describe(proc, (SHELL, APP, LOOP)), b'{"level": "info"}\n', 130)
+    verdict, problem = outcome(session, "-o", "jsonl", value="[*].level", lacks="error")
+    assert (verdict, "still reading" in problem) == ("undecided", True)
+
+
+def test_an_earlier_error_on_stderr_fails_although_a_loop_was_interrupted(proc: Path) -> None:
+    session = Session(describe(proc, (SHELL, APP, LOOP)), b"", 130)
+    session.stderr += b"ERROR \xff"
+    assert outcome(session, value="stderr", lacks="ERROR")[0] == "no"
+
+
+def test_a_check_can_hold_on_what_an_interrupted_reader_prints(proc: Path) -> None:
+    session = Session(describe(proc, (SHELL, APP, LOOP, FAILING_COMMAND)), b"up\n", 130)
+    assert outcome(session, value="stdout", contains="ERROR")[0] == "holds"
+
+
+def test_a_daemon_that_keeps_the_output_open_cuts_nothing_off(proc: Path) -> None:
+    session = Session(describe(proc, (SHELL,)), b"up\n", 130)
+    session.has_daemon = True
+    assert outcome(session) == ("holds", "")
+
+
 def test_output_on_stderr_shows_that_a_program_has_started(proc: Path) -> None:
     session = Session(describe(proc, (SHELL,)), b"", 130)
     session.stderr += b"up \xff\n"
@@ -326,3 +376,19 @@ def test_a_late_ready_line_is_explained_by_what_the_pipeline_held(
         problem = program.wait_until_ready(0.001, pause)
     assert problem.startswith("it was not ready within 1ms") and cause in problem
     assert ("flush=True" in problem, session.interrupted) == (bool(cause), [1, 2])
+
+
+@pytest.mark.parametrize(
+    ("argv", "is_setuid", "is_replaced"),
+    [(None, False, False), (["app"], False, True), ([], False, False), ([], True, True)],
+    ids=["kvctl", "program", "starting", "setuid"],
+)
+def test_a_program_has_started_once_it_has_replaced_kvctl(
+    monkeypatch: pytest.MonkeyPatch, argv: list[str] | None, is_setuid: bool, is_replaced: bool
+) -> None:
+    with closing(RecordedCommand("mine", ["exec", "--", "app"])) as command:
+        process = Mock(**{"uids.return_value.effective": os.geteuid() + is_setuid})
+        arguments = {process: command.argv if argv is None else argv}
+        monkeypatch.setattr(psutil, "Process", {SHELL.pid: process}.__getitem__)
+        monkeypatch.setattr(command_executor, "process_arguments", arguments.__getitem__)
+        assert command.is_replaced(SHELL.pid) == is_replaced

@@ -257,6 +257,16 @@ def test_cleanup_runs_after_a_failed_check() -> None:
     assert executor.lines[2:] == ["heal f1", "start --all"]
 
 
+def test_a_failed_cleanup_command_can_be_repeated_on_its_cluster_from_any_shell() -> None:
+    text = "title='t'\nstep=[{say='s'}]\nfinally=[{run='kvctl start n1'}, {run='kvctl doctor'}]"
+    failure = CommandResult(1, b"", "")
+    executor = ScriptedExecutor(start=[failure], doctor=[failure])
+    scenario = parse_scenario(text, source="s")
+    runner = ScenarioRunner(scenario, executor, ScenarioReporter(), keys={}, cluster="mine")
+    commands = [failure.command for failure in runner.clean_up()]
+    assert commands == ["kvctl -c mine start n1", "kvctl doctor"]
+
+
 CLEANUP_WITH_INPUT = """
 title = "t"
 keys = ["cart"]

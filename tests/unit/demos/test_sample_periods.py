@@ -265,3 +265,29 @@ def test_wrong_responses_are_reported_despite_show_and_an_early_end(
         " 3 responses wrong",
     ]
     assert warnings[-1].endswith("(in `load`)")
+
+
+def test_stop_checks_and_shows_the_summary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    summary = {"ops": 77, "errors": 1, "unchecked": 20}
+    monkeypatch.setattr(workload.BenchWorkload, "summary", lambda _: summary)
+    stop = {"stop": "load", "show": ["ops"], "check": equals(errors=0)}
+    result, cluster = play([step("bench", background="load"), stop], tmp_path)
+    assert (result.verdict, result.checks[-1].step) == (Verdict.NO, 2)
+    assert cluster.notes[-2].split() == ["ops", "77"]
+    assert cluster.notes[-1].startswith("warning: 20 keys could not be checked")
+
+
+@pytest.mark.parametrize(
+    ("summary", "is_needed"), [({"lost": 0}, False), ({"lost": 1}, True), (None, True)]
+)
+def test_keys_are_cleaned_up_unless_the_benchmark_is_known_to_have_deleted_them(
+    monkeypatch: pytest.MonkeyPatch, summary: Any, is_needed: bool
+) -> None:
+    bench = VirtualBench(VirtualCluster())
+    monkeypatch.setattr(bench, "run_id", 0x2A)
+    monkeypatch.setattr(workload, "BenchControl", lambda: bench)
+    monkeypatch.setattr(workload, "ChildProcess", lambda *_: bench)
+    monkeypatch.setattr(workload.BenchWorkload, "summary", lambda _: summary)
+    load = workload.BenchWorkload("mine", ["bench"])
+    load.abort()
+    assert load.cleanup_arguments() == ["bench", "--cleanup", "--run-id", "2a"] * is_needed
