@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from kvctl.bench import cleanup
 from kvctl.bench.cleanup import Spared, new_run_id, remove_keys
 from kvctl.bench.run_lock import is_running, marked_as_running
+from kvctl.bench.runner import run_bench
+from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
+from tests.unit.harness.memory_target import MemoryTarget
 
 RUNNING, DECIMAL, FINISHED = 0xABCDE, 0x20270104, 0xFFFFF
 
@@ -52,6 +55,27 @@ def test_a_new_run_id_cannot_be_mistaken_for_a_number(monkeypatch: pytest.Monkey
     randrange.assert_called_with(0x10000, 0x1_0000_0000)  # It has five to eight digits.
 
 
+def test_a_run_ends_normally_if_its_lock_file_has_been_deleted(home: Path) -> None:
+    with marked_as_running(RUNNING):
+        [path] = home.iterdir()
+        path.unlink()
+    assert not is_running(RUNNING)
+
+
+def test_each_run_is_locked_under_an_id_of_its_own_and_published(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    locks, publisher = [], MagicMock()
+    publisher.following.return_value.__enter__.side_effect = lambda *_: locks.extend(home.iterdir())
+    monkeypatch.setattr("kvctl.stores.registry.open_url", lambda *_: MemoryTarget())
+    config = WorkerConfig(options=WorkloadOptions(seconds=0.005, keys=4), target="redis://store:1")
+    for _ in range(2):
+        report = run_bench(config, publisher=publisher)
+        [take_snapshot] = publisher.following.call_args.args
+        assert take_snapshot().writes >= report.ops
+    assert len(set(locks)) == 2
+
+
 def test_no_lock_file_outlasts_its_run(home: Path) -> None:
     with marked_as_running(RUNNING):
         [path] = home.iterdir()
@@ -61,7 +85,11 @@ def test_no_lock_file_outlasts_its_run(home: Path) -> None:
     assert (is_running(RUNNING), path.exists()) == (False, False)
 
 
-def test_a_run_needs_no_usable_home_directory(home: Path) -> None:
-    home.touch()
+@pytest.mark.parametrize("name", ["file", "\udcff", "x" * 300], ids=["file", "not UTF-8", "long"])
+def test_a_run_needs_no_usable_home_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    (tmp_path / "file").touch()
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path / name))
     with marked_as_running(RUNNING):
         assert not is_running(RUNNING)

@@ -32,10 +32,12 @@ class Bench:
     def after(self, seconds: float, action: Callable[..., object], *arguments: object) -> None:
         self.driver.clock.after(seconds, partial(action, *arguments))
 
-    def run(self, *, timeout_s: float = 1, **changes: Any) -> BenchReport:
+    def run(
+        self, *, timeout_s: float = 1, allow_stale: bool = False, **changes: Any
+    ) -> BenchReport:
         defaults = {"rate": 10, "seconds": 8, "warm_up_s": 0.8, "keys": KEYS, "in_flight": 10}
         options = WorkloadOptions(**defaults | changes)
-        client = self.driver.client("bench", timeout_s=timeout_s)
+        client = self.driver.client("bench", timeout_s=timeout_s, allow_stale=allow_stale)
         workload = self.workload = WorkloadClient(client, options, 1, clock=self.driver.monotonic)
         workload.preload()
         return aggregate(options, [workload.run()])
@@ -165,6 +167,14 @@ def test_verify_calls_no_key_lost_while_a_replica_is_down(start: Start) -> None:
     report = bench.run(workload="get", verify=True)
     assert (report.lost, report.unchecked) == (0, KEYS)
     assert "n3" in report.unchecked_reason
+
+
+def test_verify_accepts_no_stale_read_although_the_client_allows_them(start: Start) -> None:
+    bench = start(3, r=2, w=2, mode="sloppy")
+    bench.after(1, bench.cluster.kill, "n2")
+    bench.after(1, bench.cluster.kill, "n3")
+    report = bench.run(workload="get", verify=True, seconds=1, allow_stale=True)
+    assert (report.lost, report.unchecked) == (0, KEYS)
 
 
 def test_verify_cannot_check_the_keys_of_a_dead_cluster(start: Start) -> None:

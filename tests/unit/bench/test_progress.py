@@ -89,6 +89,51 @@ def test_a_row_mentions_waiting_requests_only_if_its_latencies_hide_them(
     assert len(format_interval(meter.snapshot().since(Snapshot())).splitlines()) == lines
 
 
+def test_a_row_counts_the_stale_responses_of_its_interval_from_all_clients() -> None:
+    meter = Meter(lambda: 0.0)
+    meter.start(warm_up_s=0, seconds=60)
+    for _ in range(3):
+        meter.count_success(Mock(started_at=1, finished_at=2), is_write=False, is_stale=True)
+    row = merge_snapshots([meter.snapshot(), Snapshot(stale=4)]).since(Snapshot(stale=2))
+    assert row.stale == 5
+    assert "5 stale responses" in format_interval(row)
+
+
+def test_a_row_without_latencies_reports_the_request_that_has_not_failed_yet() -> None:
+    meter = Meter(iter((0.0, 10.0)).__next__)
+    meter.start(warm_up_s=0, seconds=60)
+    meter.sent = {b"failed": 1, b"waiting": 8}
+    meter.count_failure(Mock(key=b"failed", finished_at=9), OverloadedError("full"))
+    row = format_interval(meter.snapshot().since(Snapshot()))
+    assert row.endswith("1 request still waiting, the oldest for 2s")
+
+
+@pytest.mark.parametrize("outcome", ["waiting", "success", "failure"])
+def test_the_measurement_has_the_request_that_is_due_at_its_start_but_no_earlier_one(
+    outcome: str,
+) -> None:
+    meter = Meter(iter((0.0, 3.5)).__next__)
+    meter.start(warm_up_s=1, seconds=60)
+    meter.schedule = Schedule(1, meter.from_s, lambda: meter.until_s, phase=0)
+    meter.scheduled = {b"warm-up": 0.0, b"first": 1.0}
+    meter.count_failure(Mock(key=b"warm-up", finished_at=0.5), OverloadedError("full"))
+    if outcome == "success":
+        meter.count_success(Mock(key=b"first", finished_at=1.0), is_write=False)
+    elif outcome == "failure":
+        meter.count_failure(Mock(key=b"first", finished_at=1.0), OverloadedError("full"))
+    row = meter.snapshot().since(Snapshot())
+    expected = {"waiting": (3, 0, 0), "success": (2, 1, 0), "failure": (2, 0, 1)}
+    assert (row.waiting, row.ops, row.errors) == expected[outcome]
+
+
+@pytest.mark.parametrize(("due", "size"), [(10_003, 1), (12_500, 3)])
+def test_a_backlog_is_split_into_the_smallest_groups_that_are_few_enough(
+    due: int, size: int
+) -> None:
+    groups = list(Schedule(1, 0, lambda: 1e9, phase=0.5).backlog(10_000, due))
+    assert (groups[0], sum(count for _, count in groups)) == ((10_000.5, size), due - 10_000)
+
+
 def test_a_row_that_cannot_be_printed_fails_the_run() -> None:
     bench = Mock(snapshot=lambda: Snapshot(Phase.ENDED, elapsed_s=1))
     report = Mock(side_effect=OutputError("the disk is full"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from itertools import pairwise
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -98,6 +99,45 @@ def test_a_measurement_that_ends_between_two_rows_is_published(tmp_path: Path) -
     rows = list(parse_rows(read_lines(path)))
     assert [(row.ok, row.wrong) for row in rows if row.is_workload] == [(1, 2)]
     assert rows[-1].is_last and all(a.at_ms == b.at_ms - b.duration_ms for a, b in pairwise(rows))
+
+
+def test_a_row_has_the_latencies_and_every_failure_since_the_previous_one(run: Run) -> None:
+    two_seconds, failures = LatencyHistogram(), {"indeterminate": 2, "wrong": 3}
+    two_seconds.record(2)
+    with run.publisher.following(lambda: run.totals):
+        run.tick(10, elapsed_s=10, **failures)  # The process was suspended.
+        run.tick(11, elapsed_s=11, histogram=two_seconds, waiting_ages=two_seconds, **failures)
+    [row] = run.rows
+    assert (row.unknown, row.wrong, run.publisher.problem) == (2, 3, "")
+    assert row.p99_ms == row.oldest_waiting_ms == pytest.approx(2000, 0.01)
+
+
+def test_the_end_of_a_measurement_is_published_once_even_after_a_suspension(run: Run) -> None:
+    with run.publisher.following(lambda: run.totals):
+        run.tick(1, elapsed_s=1, writes=100)
+        run.now_ms, run.totals = 11_000, Snapshot(Phase.ENDED, elapsed_s=11, rejected=3, writes=100)
+    run.tick(12, elapsed_s=12, writes=999)
+    run.tick(12)
+    assert run.figures[1:] == [(1000, 11_000, True, 0, 3), (11_000, 12_000, False, 0, 0)]
+    assert len(run.path.read_bytes().splitlines()) == 3
+
+
+def test_the_thread_ends_each_row_on_a_second_of_the_clock(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def wait(seconds: float) -> bool:
+        """Let the time pass, and report the end of the run after two rows."""
+        if run.now_ms >= 2000:
+            return True
+        run.now_ms += round(1000 * seconds)
+        return False
+
+    monkeypatch.setattr(run.publisher, "_closing", Mock(wait=wait))
+    run.now_ms = 250
+    with run.publisher:
+        pass
+    ends = [(row.at_ms, row.is_last) for row in run.rows]
+    assert ends == [(250, False), (1000, False), (2000, False), (2001, True)]
 
 
 def test_the_files_are_bounded(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -109,9 +109,19 @@ def test_increments_are_verified(
 
     cluster.store.accepts_data_types = True
     cluster.script(respond)
-    measured = preloaded_workload(cluster, workload="incr").run()
+    workload = preloaded_workload(cluster, workload="incr")
+    measured = workload.run()
+    assert workload.meter.snapshot().reads == 0
     assert (measured.ops > 0, measured.errors == 0) == (is_correct, is_correct)
     assert all("wrong total" in sample for sample in measured.samples)
+
+
+@pytest.mark.parametrize(("put_kind", "wire_kind"), [("overwrite", 0), ("blind", 2)])
+def test_the_puts_of_a_mixed_workload_are_of_the_chosen_kind(
+    cluster: ScriptedCluster, put_kind: str, wire_kind: int
+) -> None:
+    preloaded_workload(cluster, workload="mixed", put_kind=put_kind).run()
+    assert cluster.received(ClientPut)[-1].kind == wire_kind
 
 
 def test_rejections_are_counted_as_errors(cluster: ScriptedCluster) -> None:
