@@ -33,6 +33,10 @@ jobs:
         run: >-
           python -m tests.simulation.slow_nodes --start "${GITHUB_RUN_ID}0000" --jobs "$(nproc)"
           --seeds 1000 | tee -a search.log
+      - name: Run fresh seeds of the search for wrong answers under slow links and disks
+        run: >-
+          python -m tests.simulation.slow_nodes --answers --start "${GITHUB_RUN_ID}0000"
+          --jobs "$(nproc)" --seeds 500 | tee -a search.log
       - name: Show how to replay the failures
         if: failure()
         run: |

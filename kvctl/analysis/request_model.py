@@ -5,8 +5,8 @@ mode, only primary replicas fill slots. In sloppy mode, the next reachable node 
 fallback for each missing primary (DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 4.6). The
 node coordinates the request if it fills a slot itself, and otherwise forwards it to one that does.
 
-* In sloppy mode, a spare prompt fallback also takes the slot of a primary that is too late. A get
-  still asks that primary if the fallback lacks the key.
+* In sloppy mode, a request may bypass a straggler, and then waits for the other primaries
+  (`kvctl_node.ring.bypass`). A get still asks the straggler if the fallback lacks the key.
 * A put needs W nodes that store it in time. A node that answers probes in time keeps its slot even
   if its disk is full or the put never reaches it. The put must also learn which versions it
   replaces, from R primaries or, in sloppy mode, from every node that fills a slot.
@@ -36,8 +36,9 @@ from kvctl.analysis.impairments import Impairments
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.sections import permits_stale_read
-from kvctl_node.membership.pace import Pace
+from kvctl_node.ring.bypass import SlowNodes, assign_prompt_slots, can_bypass, find_awaited
 from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.preference_list import PreferenceList
 
 
 class ReadAvailability(IntEnum):
@@ -244,24 +245,42 @@ class _Range:
         return self._plans[key]
 
     def _fill_slots(self, node: str) -> list[str]:
-        reach, late = self._state.reach[node], self._state.late.get(node, {})
-        plan = [name for name in self._primaries if name in reach]
-        bypassable = self._state.bypassable(node)
-        too_late = [name for name in plan if name in bypassable]
-        has_vacancy = len(plan) < min(len(reach), len(self._primaries))
-        if self._quorum.mode == "strict" or not (has_vacancy or too_late):
-            return plan
+        reach, slow = self._state.reach[node], self._slow_nodes(node)
+        primaries = [name for name in self._primaries if name in reach]
+        has_vacancy = len(primaries) < min(len(reach), len(self._primaries))
+        if self._quorum.mode == "strict" or (
+            not has_vacancy and slow.stragglers.isdisjoint(primaries)
+        ):
+            return primaries
         self.has_used_fallbacks = True
-        spare = list(filter(reach.__contains__, self.fallbacks))
-        spare.sort(key=lambda name: name != node and late.get(name) is Pace.TOO_LATE)
-        for missing in set(self._primaries) - reach:
-            plan += [name for name in self._near(missing, spare) if name not in plan][:1]
-        for primary in too_late:
-            usable = [name for name in self._near(primary, spare) if name not in (*plan, *late)]
-            if usable:
-                plan.remove(primary)
-                plan.append(usable[0])
-        return plan
+        preference = PreferenceList(self._primaries, self.fallbacks)
+        unreachable = {*self._model.ring.members} - reach
+        slots = assign_prompt_slots(preference, unreachable, slow, self._dc_by_node)
+        slots.sort(key=lambda slot: slot.hinted)
+        return [slot.node for slot in slots if slot.node is not None]
+
+    def _slow_nodes(self, node: str) -> SlowNodes:
+        slow = self._state.slow_nodes.get(node, SlowNodes())
+        if can_bypass(len(self._model.ring.members), self._quorum.n, self._quorum.w):
+            return slow
+        return SlowNodes(slow.late, slow.too_late)
+
+    @property
+    def _dc_by_node(self) -> dict[str, str]:
+        return {name: str(index) for index, dc in enumerate(self._dcs) for name in dc}
+
+    def _awaited(self, coordinator: str) -> tuple[str, ...]:
+        """Return the primaries whose replies a request needs besides its quorum."""
+        slow = self._slow_nodes(coordinator)
+        if self._model.is_linearizable or not slow.catching_up:
+            return ()
+        primaries = [name for name in self._primaries if name in self._state.reach[coordinator]]
+        if self._level != "quorum":
+            primaries = self._near(coordinator, primaries)
+        has_fallbacks = not {*self._primaries}.issuperset(self._plan(coordinator))
+        return find_awaited(
+            coordinator, primaries, slow, self._dc_by_node, has_fallbacks=has_fallbacks
+        )
 
     def _has_quorum(
         self, coordinator: str, nodes: Collection[str], needed: int, *, reads: bool = False
@@ -281,7 +300,9 @@ class _Range:
 
     def _reads(self, coordinator: str) -> ReadAvailability:
         state, readers, r = self._state, self._readers(coordinator), self._quorum.r
-        bypassed = state.bypassable(coordinator).intersection(self._primaries)
+        if r > 1 and not readers.issuperset(self._awaited(coordinator)):
+            return ReadAvailability.NONE
+        bypassed = self._slow_nodes(coordinator).stragglers & {*self._primaries}
         readers |= {name for name in bypassed if state.answers_get(coordinator, name)}
         if self._has_quorum(coordinator, readers & self._authoritative, r, reads=True):
             return ReadAvailability.ALL
@@ -301,6 +322,8 @@ class _Range:
         has_quorum = self._has_quorum(coordinator, stored, quorum.w)
         if self._model.is_last_write_wins or not has_quorum:
             return has_quorum
+        if quorum.w > 1 and not responded.issuperset(self._awaited(coordinator)):
+            return False
         reported = stored
         if not (
             coordinator in self._authoritative and self._has_quorum(coordinator, plan, quorum.r)

@@ -27,7 +27,9 @@ from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import natural_order, summarize_list
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, LATE_LABELS, Pace, next_pace
+from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
+from kvctl_node.ring.bypass import SlowNodes
 
 
 class LateNode(NamedTuple):
@@ -46,11 +48,15 @@ class Lateness(NamedTuple):
     nodes: Mapping[str, LateNode]
     links: Mapping[tuple[str, str], int]
     """The longer of the two ends' round trips, in milliseconds."""
+    stragglers: frozenset[str]
+    """The nodes that a peer may bypass (`kvctl_node.ring.bypass`)."""
+    catching_up: frozenset[str]
+    """The nodes that may lack writes because of a bypass, including the stragglers."""
 
     @property
-    def too_late(self) -> set[str]:
-        """The nodes that a sloppy quorum bypasses if it has a prompt fallback node to spare."""
-        return {name for name, node in self.nodes.items() if node.pace is Pace.TOO_LATE}
+    def slow_nodes(self) -> SlowNodes:
+        """The slow nodes, as a prompt coordinator knows them."""
+        return SlowNodes(self.nodes.keys(), self.stragglers, self.stragglers, self.catching_up)
 
 
 def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int) -> Lateness:
@@ -73,7 +79,15 @@ def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
             pace = Pace.TOO_LATE if is_too_late else Pace.LATE
             nodes.setdefault(name, LateNode(pace, median_low(late.values()), tuple(late)))
     in_order = {name: nodes[name] for name in sorted(nodes, key=natural_order)}
-    return Lateness(in_order, _find_late_links(reports, nodes))
+    lags = {
+        (name, report.lag)
+        for name, by_observer in reports.items()
+        for report in by_observer.values()
+        if report.lag
+    }
+    stragglers = frozenset(name for name, lag in lags if lag == Lag.STRAGGLER.label)
+    catching_up = frozenset(name for name, _ in lags)
+    return Lateness(in_order, _find_late_links(reports, nodes), stragglers, catching_up)
 
 
 def _count(by_observer: Mapping[str, PeerSnapshot], pace: Pace) -> int:
@@ -122,10 +136,21 @@ def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStat
     return replace(status, nodes=tuple(map(marked, status.nodes)), late_links=links or UNSET)
 
 
-def describe_lateness(lateness: Lateness) -> Iterator[str]:
-    """Yield a sentence about each late node, and one about all the late links."""
-    for name, node in lateness.nodes.items():
-        yield describe_late_node(name, node)
+def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
+    """Yield a sentence about each late node, and one about all the late links.
+
+    If most of the cluster's `node_count` nodes are late, they share a sentence.
+    """
+    late = lateness.nodes
+    if len(late) > 1 and 2 * len(late) > node_count:
+        longest = format_duration(max(node.round_trip_ms for node in late.values()) / 1000)
+        yield (
+            f"{len(late)} of {node_count} nodes are late ({summarize_list(late)}): "
+            f"they take up to {longest} to respond"
+        )
+    else:
+        for name, node in late.items():
+            yield describe_late_node(name, node)
     if lateness.links:
         links = summarize_list(f"{first}<>{second}" for first, second in lateness.links)
         longest = format_duration(max(lateness.links.values()) / 1000)

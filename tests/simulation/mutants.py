@@ -27,7 +27,7 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.expiry import last_expiry_ms
 from kvctl_node.causality.idempotency import IdempotencyLog, IdempotencyRecord
-from kvctl_node.coordinator import get_batch, put_batch, replica_plan, scan
+from kvctl_node.coordinator import get_batch, put_batch, scan
 from kvctl_node.coordinator.batch import RequestBatch
 from kvctl_node.coordinator.forward_filter import ForwardFilter
 from kvctl_node.coordinator.get import GetCoordinator
@@ -59,6 +59,7 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.peer_request_handlers import ReplicaService
 from kvctl_node.replication.replica.trim_policy import ProofPlan
+from kvctl_node.ring import bypass
 from kvctl_node.ring.preference_list import assign_slots
 
 Mutant = Callable[[pytest.MonkeyPatch], None]
@@ -465,7 +466,7 @@ def batch_ack_ignores_exceptions(patch: pytest.MonkeyPatch) -> None:
 def fallback_from_another_dc(patch: pytest.MonkeyPatch) -> None:
     """Choose the next node on the ring as the fallback, regardless of its data center."""
     patch.setattr(
-        replica_plan,
+        bypass,
         "assign_slots",
         lambda preference, unreachable, dcs: assign_slots(preference, unreachable),
     )

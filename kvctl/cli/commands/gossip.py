@@ -122,7 +122,8 @@ def _note_lateness(run: Invocation, document: GossipDocument) -> None:
     has_late_peer = any(view.pace for row in document.views.values() for view in row.values())
     if has_late_peer and run.out.format is OutputFormat.TABLE:
         status, timing = run.engine.status(timeout_s=1.0), run.engine.config.timing
-        for text in describe_lateness(lateness_of(status, timing.replica_timeout_ms)):
+        lateness = lateness_of(status, timing.replica_timeout_ms)
+        for text in describe_lateness(lateness, len(status.nodes)):
             run.out.note(text)
 
 

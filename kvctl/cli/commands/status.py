@@ -174,7 +174,8 @@ def _show_notes(run: Invocation, status: ClusterStatus, failing: Iterable[str]) 
             run.out.note_if_table(str(warning))
         else:
             run.out.note(str(warning))
-    for text in describe_lateness(lateness_of(status, run.engine.config.timing.replica_timeout_ms)):
+    lateness = lateness_of(status, run.engine.config.timing.replica_timeout_ms)
+    for text in describe_lateness(lateness, len(status.nodes)):
         run.out.note(text)
     snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
     if holders := [name for name, snapshot in snapshots.items() if snapshot.hints_held]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated
 
@@ -21,6 +22,8 @@ from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import OutputFormat, Table, escape_line
+from kvctl_node.ring.bypass import assign_prompt_slots
+from kvctl_node.ring.preference_list import PreferenceList
 
 
 @command("where", needs=Capability.RING)
@@ -139,22 +142,26 @@ def _note_unreachable(
 
 
 def _note_bypassed(run: Invocation, placements: Sequence[PlaceDocument]) -> None:
-    """Note which listed replicas are so late that sloppy requests would rather use a fallback."""
+    """Note which listed replicas a sloppy request would replace with a fallback node."""
     config = run.engine.config
     if config.quorum.mode == "strict":
         return
-    lateness = lateness_of(run.engine.status(timeout_s=1.0), config.timing.replica_timeout_ms)
-    replaceable = {
-        name
-        for placement in placements
-        if placement.fallbacks and not placement.key.startswith(config.linearizable)
-        for name in placement.primaries
-    }
-    for name in sorted(replaceable & lateness.too_late):
-        run.out.note_if_table(
-            f"{describe_late_node(name, lateness.nodes[name])}; "
-            "requests bypass it if a prompt fallback node is spare"
-        )
+    status = run.engine.status(timeout_s=1.0)
+    lateness = lateness_of(status, config.timing.replica_timeout_ms)
+    # A stalled commit can make a straggler miss the poll.
+    silent = {node.id for node in status.nodes if not node.snapshot} - lateness.stragglers
+    fallbacks: defaultdict[str, set[str]] = defaultdict(set)
+    for placement in placements:
+        if placement.key.startswith(config.linearizable):
+            continue
+        preference = PreferenceList(tuple(placement.primaries), tuple(placement.fallbacks))
+        for slot in assign_prompt_slots(preference, silent, lateness.slow_nodes, config.centers):
+            if slot.hinted and slot.node and slot.primary not in silent:
+                fallbacks[slot.primary].add(slot.node)
+    for name, nodes in sorted(fallbacks.items()):
+        late = lateness.nodes.get(name)
+        cause = describe_late_node(name, late) if late else f"{name} is a straggler"
+        run.out.note_if_table(f"{cause}; requests bypass it, and use {', '.join(sorted(nodes))}")
 
 
 def _format_replicas(placement: PlaceDocument) -> str:

@@ -150,7 +150,7 @@ def _explain_fallbacks(
     else:
         where = " in its data center" if level else ""
         yield (
-            f"6. If a primary replica is unreachable or too late, the first usable fallback node"
+            f"6. If a primary replica is unreachable or bypassed, the first usable fallback node"
             f"{where}, if there is one, takes its place and stores a hint."
         )
 
@@ -230,7 +230,10 @@ def explain_gossip(
     if any(view.pace for row in document.views.values() for view in row.values()):
         yield "A peer is late if two round trips to it may exceed the replica timeout."
         if uses_fallbacks:
-            yield "If even one may, it is too late, and a spare prompt fallback node replaces it."
+            yield (
+                "If even one may, it is too late. Requests bypass it only if it is a straggler: "
+                "its disk is too late, or it finds all of its own peers too late."
+            )
     suspicions = group_suspicions(document)
     for (state, viewers), members in suspicions.items():
         verb = "considers" if len(viewers) == 1 else "consider"

@@ -15,6 +15,7 @@ from kvctl.cli.request_explanation.storage_paths import (
     write_paths,
 )
 from kvctl.client import GetResult
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 from kvctl.text.wrap import wrap_text
 from kvctl_node.errors import StoreError
@@ -69,6 +70,11 @@ def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
     elif facts.tallies:
         needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
         yield f"It needed {', and '.join(needs)}."
+        if awaited := sorted({*facts.tallies[0].awaited} - {coordinator}):
+            reason = "a replica is catching up after a bypass"
+            if facts.bypassed:
+                reason = f"it bypassed {join_with_and(facts.bypassed)}"
+            yield f"It also had to wait for {join_with_and(awaited)}, because {reason}."
     if _was_retried(evidence):
         yield "The request took more than one attempt, and the rows describe only this one."
 

@@ -245,8 +245,8 @@ def _reads_see_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
         text = (
             "Stale reads are possible with a sloppy quorum: a fallback node can accept a write "
             "for an unreachable replica, and a read on the other side of a network partition can "
-            "miss that write. If all of a key's primary replicas were reachable and none was "
-            "bypassed for being late, during both the write and the read, the read returns that "
+            "miss that write. If all of a key's primary replicas were reachable "
+            "during both the write and the read, the read returns that "
             "write or a newer one, because "
             f"R+W = {r + w} > N = {n}."
         )
@@ -346,7 +346,7 @@ def _writes_survive(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> G
             _describe_tolerance("Without fallback nodes, writes", n, w, "W"),
             f"{excess}, fallback nodes accept the write and store a hint, so writes succeed as "
             f"long as {pluralize(w, 'healthy node is', 'healthy nodes are')} reachable{dc_limit}.",
-            "A spare fallback node also replaces a replica that is too late, but not one that has "
+            "A spare fallback node also replaces a straggler, but not a replica that has "
             "a full disk or loses messages at random, so those can still fail writes.",
         ]
     else:

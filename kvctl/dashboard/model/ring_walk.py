@@ -12,7 +12,8 @@ from kvctl.analysis.cluster_view.connectivity import (
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.range_strip import RangeStrip
-from kvctl_node.ring.preference_list import Slot, assign_slots, bypass_slots
+from kvctl_node.ring.bypass import assign_prompt_slots
+from kvctl_node.ring.preference_list import Slot
 
 
 class KeyWalk(NamedTuple):
@@ -38,15 +39,11 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
     usable: frozenset[str] = max(sides, key=len, default=frozenset())
     unreachable = [name for name in ring.members if name not in usable]
     node_dcs = {name: node.declared.dc for name, node in view.nodes.items()}
-    lateness = observed_lateness(view)
-    too_late = lateness.too_late
-    fallbacks = tuple(sorted(preference.fallbacks, key=too_late.__contains__))
-    slots = assign_slots(preference._replace(fallbacks=fallbacks), unreachable, node_dcs)
     if view.quorum.mode == "strict" or key.startswith(view.linearizable):
-        slots = [Slot(slot.primary, None if slot.hinted else slot.node) for slot in slots]
+        slots = [Slot(name, name if name in usable else None) for name in preference.primaries]
     else:
-        prompt = (name for name in fallbacks if name in usable and name not in lateness.nodes)
-        slots = bypass_slots(slots, too_late, prompt, node_dcs)
+        slow = observed_lateness(view).slow_nodes
+        slots = assign_prompt_slots(preference, unreachable, slow, node_dcs)
     active_fallbacks = {slot.node for slot in slots if slot.hinted}
     return KeyWalk(
         key,

@@ -56,15 +56,16 @@ class DcReplicaPlanner(ReplicaPlanner):
             frozenset(peers).difference(reachable) if len(reachable) < len(peers) else _NO_NODES
         )
         cache_key = replicas, level, reads, self._quorum.resolve_mode(requested_mode), unreachable
-        # Whether a peer that is too late is bypassed also depends on the paces of the fallbacks.
-        plan = None if self._liveness.too_late else self._cache.get(cache_key)
+        # Whether a straggler is bypassed also depends on the paces of the other nodes.
+        has_stragglers = bool(self._liveness.slow_nodes.stragglers)
+        plan = None if has_stragglers else self._cache.get(cache_key)
         if plan is None:
             plan = super()._plan_read_replicas(partition, requested_mode, level, reads=reads)
             if not reads:
                 plan = self._plan_write(plan, replicas, level)
             elif level is not _QUORUM:
                 plan = self._plan_local_read(plan, replicas)
-            if not (plan.fallbacks or self._liveness.too_late):
+            if not (plan.fallbacks or has_stragglers):
                 if len(self._cache) > CACHED_PLANS_MAX:
                     self._cache.clear()
                 self._cache[cache_key] = plan

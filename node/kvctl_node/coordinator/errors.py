@@ -85,7 +85,7 @@ def describe_shortfall(
         _describe_count(quorum, group, wording, not_awaited)
         for group in quorum.groups
         if group.count_members([*quorum.acked, *not_awaited]) < group.needed
-    ]
+    ] or [_describe_awaited(quorum, plan)]
     empty = [
         node
         for node, has_record in quorum.inconclusive.items()
@@ -110,6 +110,14 @@ def describe_shortfall(
         f"{summary}; fallback {nodes} {', '.join(empty)} (for {owners}) {have} no data for the "
         "key, which does not prove that the key is absent"
     )
+
+
+def _describe_awaited(quorum: Quorum, plan: ReplicaPlan) -> str:
+    """Explain why a request that had enough replies needed more (`kvctl_node.ring.bypass`)."""
+    needed = ", ".join(sorted(node for node in quorum.awaited if node not in quorum.acked))
+    if plan.bypassed:
+        return f"a request that bypasses a straggler also needs {needed}"
+    return f"a replica is catching up after a bypass, so the request also needs {needed}"
 
 
 def _describe_causes(nodes_by_cause: Mapping[str, Sequence[str]]) -> str:

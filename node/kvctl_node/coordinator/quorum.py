@@ -8,6 +8,8 @@ Each node's reply is counted once, in every group that contains the node. A grou
 node per preference-list entry: the primary or its fallback (see `replica_plan`). A late reply from
 a primary that was replaced by a fallback is therefore ignored. Like riak_kv's `put_core` and
 `get_core`, a quorum only counts and sends no messages.
+
+During and after a bypass, a request also waits for certain primaries (`AwaitingQuorum`).
 """
 
 from __future__ import annotations
@@ -45,6 +47,8 @@ class Quorum:
     inconclusive: Mapping[str, bool] = {}
     """Maps each failed node that did respond, but not authoritatively, to whether it had a record.
     """
+    awaited: Sequence[str] = ()
+    """The nodes whose replies are needed even if every group has enough."""
 
     def __init__(self, groups: Sequence[QuorumGroup], nodes: Collection[str]) -> None:
         """Create a tally for all contacted `nodes`. Nodes outside every group do not count."""
@@ -125,7 +129,7 @@ class Quorum:
         for group in self.groups:
             counted = [node for node in self.acked if node in group.nodes]
             groups.append(GroupTally(group.needed, group.dc, counted, list(group.nodes)))
-        return Tally(step, groups, list(self.failed))
+        return Tally(step, groups, list(self.failed), list(self.awaited))
 
     @property
     def is_complete(self) -> bool:
@@ -136,3 +140,39 @@ class Quorum:
     def is_pending(self) -> bool:
         """Whether any node that counts toward the quorum has yet to reply."""
         return any(self.is_waiting_for(node) for group in self.groups for node in group.nodes)
+
+
+class AwaitingQuorum(Quorum):
+    """A quorum that is reached only once certain nodes have replied too."""
+
+    def __init__(
+        self,
+        groups: Sequence[QuorumGroup],
+        nodes: Collection[str],
+        awaited: Sequence[str],
+        *,
+        needs_acks: bool,
+    ) -> None:
+        """With `needs_acks`, a failure of an `awaited` node misses the quorum.
+
+        Otherwise, the failure only ends the wait for that node.
+        """
+        super().__init__(groups, nodes)
+        self.awaited = awaited
+        self._needs_acks = needs_acks
+
+    def add_ack(self, node: str) -> bool:
+        is_counted = super().add_ack(node)
+        self._check_awaited()
+        return is_counted
+
+    def add_failure(self, node: str) -> None:
+        super().add_failure(node)
+        self._check_awaited()
+
+    def _check_awaited(self) -> None:
+        if self._needs_acks and any(node in self.failed for node in self.awaited):
+            self.is_reached, self.is_missed = False, True
+        else:
+            is_waiting = any(map(self.is_waiting_for, self.awaited))
+            self.is_reached = max(self._remaining) <= 0 and not is_waiting

@@ -6,6 +6,7 @@
     service                gossip rounds and the five message handlers; ties the modules together
       peer_health_check    direct health checks: which peers respond to probes, and how promptly
         pace               prompt, late or too late, from the round trips of the probes
+        catch_up           whether a node that peers have bypassed has the writes that it missed
       gossip               all members' records, spread by pairwise digest exchange
         member             one record: generation, heartbeat, versioned state and suspicions
         digest             a summary of the known records, at 20 bytes per member

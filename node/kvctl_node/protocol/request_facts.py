@@ -58,6 +58,8 @@ class Tally(msgspec.Struct, frozen=True):
     groups: list[GroupTally]
     failed: list[str]
     """The nodes that the coordinator had stopped waiting for."""
+    awaited: list[str] = []
+    """The primaries whose replies were needed besides the quorum, because of a bypass."""
 
     @property
     def counted(self) -> set[str]:

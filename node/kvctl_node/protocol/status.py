@@ -112,6 +112,9 @@ class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     pace: str = ""
     """`prompt`, `late` (two round trips may exceed the replica timeout), `too late` (one may), or
     "" if the peer is unreachable or the node's release does not measure it."""
+    lag: str = ""
+    """`straggler` if the node may bypass the peer, `catching up` if the peer reports that it may
+    lack writes because of a bypass, or else ""."""
 
 
 class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):

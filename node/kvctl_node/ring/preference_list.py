@@ -25,7 +25,7 @@ Source: DeCandia et al., "Dynamo: Amazon's Highly Available Key-value Store", SO
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -106,23 +106,3 @@ def assign_slots(
                 available.remove(node)
         slots.append(Slot(primary, node))
     return slots
-
-
-def bypass_slots(
-    slots: Sequence[Slot],
-    too_late: Collection[str],
-    prompt_fallbacks: Iterable[str],
-    dc_by_node: Mapping[str, str] = SINGLE_DC,
-) -> list[Slot]:
-    """Give the slots of the primaries that are too late to the prompt fallbacks that fill none.
-
-    If those run out, a primary keeps its slot.
-    """
-    used = {slot.node for slot in slots}
-    spare = tuple(node for node in prompt_fallbacks if node not in used)
-    primaries = tuple(
-        slot.primary for slot in slots if slot.node == slot.primary and slot.primary in too_late
-    )
-    assigned = assign_slots(PreferenceList(primaries, spare), primaries, dc_by_node)
-    replaced = {slot.primary: slot for slot in assigned if slot.node is not None}
-    return [replaced.get(slot.primary, slot) for slot in slots]

@@ -19,6 +19,7 @@ from kvctl.schemas.cluster import BeliefDocument
 from kvctl.sim.network import LinkQuality
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.scenarios.requests.test_late_peers import LateCluster
+from tests.simulation.slow_nodes.answers import Stage, apply_stage, between
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
@@ -73,11 +74,18 @@ def test_node_that_misses_the_poll_is_late_by_its_peers_reports():
     cluster = LateCluster()
     cluster.slow_down("disk", 1.5, "n2")
     snapshots = snapshots_of(cluster)
-    assert [*describe_lateness(find_lateness(snapshots, 2000))] == [
+    assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == [
         "n2 is too late: its commits take 1.5s"
     ]
     del snapshots["n2"]
-    assert find_lateness(snapshots, 2000).too_late == {"n2"}
+    assert find_lateness(snapshots, 2000).stragglers == {"n2"}
+
+
+def test_late_majority_is_described_in_one_sentence():
+    cluster = LateCluster()
+    cluster.slow_down("link", 0.7, "n1", "n2", "n3")
+    [sentence] = describe_lateness(find_lateness(snapshots_of(cluster), 2000), 5)
+    assert sentence.startswith("3 of 5 nodes are late (n1, n2, n3)")
 
 
 @pytest.mark.parametrize(
@@ -148,11 +156,18 @@ def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():
 
 
 @pytest.mark.parametrize("mode", ["sloppy", "strict"])
-@pytest.mark.parametrize("victims", [["n1", "n2"], ["n1", "n2", "n3"]], ids=["two", "three"])
-def test_prediction_matches_the_requests(mode, victims):
+@pytest.mark.parametrize(
+    ("victims", "others"),
+    [(NAMES[:2], NAMES), (NAMES[:3], NAMES), (NAMES[:1], NAMES[2:])],
+    ids=["two stragglers", "three stragglers", "some links"],
+)
+def test_prediction_matches_the_requests(mode, victims, others):
     cluster = LateCluster(mode=mode)
-    cluster.slow_down("link", 1.5, *victims)
-    faults = [link_fault(*victims, delay_ms=1500)]
+    links = between(victims, others, 1.2) | between(others, victims, 1.2)
+    apply_stage(cluster, Stage(0, links))
+    cluster.run_for(10)
+    fault = {"id": "f1", "kind": "link", "links": [*links], "delay_ms": 1200}
+    faults = [msgspec.convert(fault, LinkFault)]
     impairments = Impairments.from_reports(snapshots_of(cluster), faults, frozenset(), 2000)
     outlook = cluster_outlook(RequestModel(cluster.ring, cluster.config.quorum, impairments))
     keys = {cluster.ring.partition_of(key): key for key in (b"k%d" % n for n in range(2000))}

@@ -8,6 +8,7 @@ seed but without detours and hedged reads.
 * `run`: one run of a scenario, and what it observes
 * `properties`: the comparison of the two runs, with the reason for each bound
 * `lasting_faults`: a separate property, that a slow node costs no more requests than a dead one
+* `answers`: another, that slow links and disks cause no wrong answer
 
 Run `python -m tests.simulation.slow_nodes --seeds 200` to try many seeds.
 """

@@ -6,6 +6,7 @@ import argparse
 import sys
 from concurrent.futures import ProcessPoolExecutor
 
+from tests.simulation.slow_nodes.answers import draw_slow_fault, find_wrong_answers
 from tests.simulation.slow_nodes.lasting_faults import draw_fault, find_excess_failures
 from tests.simulation.slow_nodes.properties import find_violations
 from tests.simulation.slow_nodes.scenario import draw_scenario
@@ -19,18 +20,24 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=100, help="Number of seeds to run.")
     parser.add_argument("--start", type=int, default=0, help="First seed to run.")
     parser.add_argument("--jobs", type=int, default=1, help="Number of worker processes.")
-    parser.add_argument(
+    instead = parser.add_mutually_exclusive_group()
+    instead.add_argument(
         "--lasting", action="store_true", help="Compare a lasting slowdown with a kill instead."
+    )
+    instead.add_argument(
+        "--answers", action="store_true", help="Look for wrong answers under slow faults instead."
     )
     options = parser.parse_args()
     seeds = range(options.start, options.start + options.seeds)
     draw, check, command = draw_scenario, find_violations, COMMAND
     if options.lasting:
         draw, check, command = draw_fault, find_excess_failures, f"{COMMAND} --lasting"
+    elif options.answers:
+        draw, check, command = draw_slow_fault, find_wrong_answers, f"{COMMAND} --answers"
     scenarios = [draw(seed) for seed in seeds]
     failed = 0
     with ProcessPoolExecutor(options.jobs) as pool:
-        results = pool.map(check, scenarios, chunksize=1 if options.lasting else 8)
+        results = pool.map(check, scenarios, chunksize=8 if check is find_violations else 1)
         for scenario, violations in zip(scenarios, results, strict=True):
             if violations:
                 failed += 1

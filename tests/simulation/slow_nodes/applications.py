@@ -48,8 +48,9 @@ class SimulatedEventLoop(asyncio.SelectorEventLoop):
 
     def _wait(self, timeout_s: float | None) -> list:
         assert timeout_s is not None, "the program would wait forever"
-        if timeout_s:
-            self._signal.wait(timeout_s)
+        # The loop runs a timer up to one clock resolution early. Time must pass in every iteration,
+        # or a callback that finds its deadline still ahead would be rescheduled forever.
+        self._signal.wait(max(timeout_s, 2 * self._clock_resolution))
         return []
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl_node.coordinator import replica_plan
 from kvctl_node.coordinator.redirects import Redirector
+from kvctl_node.membership import service
 from kvctl_node.membership.service import MembershipService
 from tests.simulation.slow_nodes.lasting_faults import (
     LastingFault,
@@ -41,7 +41,7 @@ def test_slow_node_costs_no_more_than_a_dead_one(fault):
     ("owner", "name", "replacement", "fault"),
     [
         (Redirector, "_should_redirect", lambda *_: False, SLOW_PROPOSER),
-        (replica_plan, "bypass_slots", lambda entries, *_: entries, TWO_SLOW_LINKS),
+        (service, "can_bypass", lambda *_: False, TWO_SLOW_LINKS),
         (MembershipService, "commit_ms", 0, TWO_SLOW_DISKS),
     ],
     ids=["no redirects", "no bypass", "no report of commits"],

@@ -111,6 +111,7 @@ def _build_peer_snapshot(liveness: PeerLiveness, peer: str, now: Instant) -> Pee
         unanswered_ms=liveness.ms_unanswered(peer, now),
         round_trip_ms=health.round_trip_ms if is_reachable else None,
         pace=health.pace.label if is_reachable else "",
+        lag=liveness.lag_of(peer).label if is_reachable else "",
     )
 
 

@@ -1,0 +1,136 @@
+"""The bypass rule: which slow primaries a request leaves out, and which it must wait for.
+
+A *straggler* is a node that knows that it is the slow one: its disk, or every peer that it can
+reach, is too late (`kvctl_node.membership.pace`), and some peer is better connected. A node is
+*catching up* from when it reports that until it has the writes that it missed
+(`kvctl_node.membership.catch_up`). Any other primary is *current*.
+
+Fallback nodes count toward R and W, so with a bypass, two quorums need not overlap. These rules
+make a read overlap with every acknowledged write again:
+
+1. Only a straggler is bypassed. A slow link between two groups makes neither a straggler, so the
+   groups cannot bypass each other.
+2. A straggler is bypassed only if the key has a current primary in the same data center.
+3. A request that bypasses also waits for every other primary. A current primary therefore has
+   every write that bypassed another, and a fallback's outdated record cannot decide a read.
+4. Unless its coordinator is a current primary, so does a request for a key with a primary that is
+   catching up. Two primaries that both missed a write therefore cannot decide a read either.
+
+Unreachable primaries are replaced as in any sloppy quorum, and no request waits for them.
+
+The coordinator and the predictions of `kvctl` all call these functions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from typing import NamedTuple
+
+from kvctl_node.ring.preference_list import SINGLE_DC, PreferenceList, Slot, assign_slots
+
+
+class SlowNodes(NamedTuple):
+    """What one coordinator knows about the slow nodes."""
+
+    late: AbstractSet[str] = frozenset()
+    """The nodes that are late or too late, including the coordinator if it is slow itself."""
+    too_late: AbstractSet[str] = frozenset()
+    """The peers that are too late."""
+    stragglers: AbstractSet[str] = frozenset()
+    """The peers that are too late, and report that they are stragglers."""
+    catching_up: AbstractSet[str] = frozenset()
+    """The nodes that may lack a write, including the stragglers, and possibly the coordinator."""
+
+
+def can_bypass(members: int, n: int, w: int) -> bool:
+    """Return whether a cluster with these defaults ever bypasses a node.
+
+    With W=1, a straggler acknowledges writes on its own, and a bypass would hide them from reads.
+    """
+    return members > n and w > 1
+
+
+def is_straggler(
+    peers: AbstractSet[str], too_late: AbstractSet[str], *, has_slow_disk: bool, is_outpaced: bool
+) -> bool:
+    """Return whether a node that can reach `peers`, and finds some `too_late`, is a straggler.
+
+    `has_slow_disk` is true if its own disk is too late, and `is_outpaced` if a peer is better
+    connected. A cluster that is slow everywhere thus has no straggler.
+    """
+    return is_outpaced and (has_slow_disk or peers <= too_late)
+
+
+def assign_prompt_slots(
+    preference: PreferenceList,
+    unreachable: Collection[str],
+    slow: SlowNodes,
+    dc_by_node: Mapping[str, str] = SINGLE_DC,
+) -> list[Slot]:
+    """Assign the slots of a sloppy quorum, avoiding stragglers.
+
+    Unreachable primaries get their fallbacks first, for which stragglers are the last choice. A
+    straggler keeps its own slot unless a prompt fallback remains.
+    """
+    if not slow.stragglers:
+        return assign_slots(preference, unreachable, dc_by_node)
+    fallbacks = tuple(sorted(preference.fallbacks, key=slow.stragglers.__contains__))
+    slots = assign_slots(preference._replace(fallbacks=fallbacks), unreachable, dc_by_node)
+    unusable = {*unreachable, *slow.late, *(slot.node for slot in slots)}
+    spare = tuple(node for node in fallbacks if node not in unusable)
+    primaries = [node for node in preference.primaries if node not in unreachable]
+    bypassed = _dispensable(primaries, slow.stragglers, slow, dc_by_node)
+    assigned = assign_slots(PreferenceList(bypassed, spare), bypassed, dc_by_node)
+    replaced = {slot.primary: slot for slot in assigned if slot.node is not None}
+    return [replaced.get(slot.primary, slot) for slot in slots]
+
+
+def is_bypassing(slow: SlowNodes, *, has_fallbacks: bool) -> bool:
+    """Return whether stragglers may have affected the choice of a request's fallback nodes."""
+    return has_fallbacks and bool(slow.stragglers)
+
+
+def find_awaited(
+    coordinator: str,
+    primaries: Sequence[str],
+    slow: SlowNodes,
+    dc_by_node: Mapping[str, str] = SINGLE_DC,
+    *,
+    has_fallbacks: bool,
+) -> tuple[str, ...]:
+    """Return those of the reachable `primaries` whose replies a request needs besides its quorum.
+
+    A catch-up lasts for as long as hints are held. A request that bypasses nothing therefore
+    does without a primary that is too late, if it has a current one.
+    """
+    if is_bypassing(slow, has_fallbacks=has_fallbacks):
+        unawaited = slow.stragglers
+    elif is_current(coordinator, primaries, slow) or slow.catching_up.isdisjoint(primaries):
+        return ()
+    else:
+        unawaited = slow.too_late
+    dispensable = _dispensable(primaries, unawaited, slow, dc_by_node)
+    return tuple(node for node in primaries if node not in dispensable)
+
+
+def is_current(node: str, primaries: Collection[str], slow: SlowNodes) -> bool:
+    """Return whether `node` is one of the `primaries`, and has missed no write by a bypass."""
+    return node in primaries and node not in slow.catching_up
+
+
+def _dispensable(
+    primaries: Sequence[str],
+    candidates: AbstractSet[str],
+    slow: SlowNodes,
+    dc_by_node: Mapping[str, str],
+) -> tuple[str, ...]:
+    """Return the primaries among `candidates` whose data center has a current primary besides."""
+    covered_dcs = {
+        dc_by_node.get(node)
+        for node in primaries
+        if node not in candidates and is_current(node, primaries, slow)
+    }
+    return tuple(
+        node for node in primaries if node in candidates and dc_by_node.get(node) in covered_dcs
+    )
