@@ -22,7 +22,7 @@ from kvctl.analysis.cluster_view.connectivity import (
     rebuilding_ranges,
 )
 from kvctl_node.config.sections import TimingConfig
-from kvctl_node.membership.pace import COMMITS_PER_WRITE, FAST_SHARE, Pace, next_pace
+from kvctl_node.membership.pace import COMMITS_PER_WRITE, Pace, next_pace
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.bypass import SlowNodes, is_straggler
@@ -110,14 +110,12 @@ class Impairments:
         late: defaultdict[str, dict[str, Pace]] = defaultdict(dict)
         for node in self.measuring if self.faults else ():
             for peer in self.reach[node]:
-                response_ms = self._response_ms(node, peer)
+                commit_ms = self._commit_ms[peer] if peer in self.measuring else 0
+                round_trip_ms = self.delay_ms("ping", node, peer, node)
+                response_ms = max(round_trip_ms, COMMITS_PER_WRITE * commit_ms)
                 if pace := next_pace(Pace.PROMPT, response_ms, self.replica_timeout_ms):
                     late[node][peer] = pace
         return dict(late)
-
-    def _response_ms(self, node: str, peer: str) -> float:
-        commit_ms = self._commit_ms[peer] if peer in self.measuring else 0
-        return max(self.delay_ms("ping", node, peer, node), COMMITS_PER_WRITE * commit_ms)
 
     @cached_property
     def slow_nodes(self) -> Mapping[str, SlowNodes]:
@@ -133,7 +131,7 @@ class Impairments:
                 self.reach[node] - {node},
                 slow,
                 has_slow_disk=node in slow,
-                is_outpaced=not self._has_fast_peer.isdisjoint(self.reach[node]),
+                is_outpaced=any(map(self._has_prompt_peer, self.reach[node])),
             )
         }
         return {
@@ -146,15 +144,8 @@ class Impairments:
             for node, slow in too_late.items()
         }
 
-    @cached_property
-    def _has_fast_peer(self) -> set[str]:
-        """The nodes that are better connected than a node that has no prompt peer."""
-        limit_ms = FAST_SHARE * self.replica_timeout_ms
-
-        def fast_nodes(node: str) -> set[str]:
-            return {peer for peer in self.reach[node] if self._response_ms(node, peer) < limit_ms}
-
-        return {node for node in self.measuring if fast_nodes(node) > {node}}
+    def _has_prompt_peer(self, node: str) -> bool:
+        return self.reach[node].difference(self.late.get(node, ())) > {node}
 
     def delay_ms(self, kind: str, *path: str) -> float:
         """Return the least time that a kind of message takes along a path of nodes."""

@@ -36,7 +36,13 @@ from kvctl.analysis.impairments import Impairments
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.sections import permits_stale_read
-from kvctl_node.ring.bypass import SlowNodes, assign_prompt_slots, can_bypass, find_awaited
+from kvctl_node.ring.bypass import (
+    SlowNodes,
+    assign_prompt_slots,
+    can_bypass,
+    find_avoided,
+    find_awaited,
+)
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.preference_list import PreferenceList
 
@@ -261,7 +267,8 @@ class _Range:
 
     def _slow_nodes(self, node: str) -> SlowNodes:
         slow = self._state.slow_nodes.get(node, SlowNodes())
-        if can_bypass(len(self._model.ring.members), self._quorum.n, self._quorum.w):
+        members, quorum = self._model.ring.members, self._quorum
+        if can_bypass(len(members), quorum.n, quorum.w, is_sloppy=quorum.mode == "sloppy"):
             return slow
         return SlowNodes(slow.late, slow.too_late)
 
@@ -269,18 +276,28 @@ class _Range:
     def _dc_by_node(self) -> dict[str, str]:
         return {name: str(index) for index, dc in enumerate(self._dcs) for name in dc}
 
-    def _awaited(self, coordinator: str) -> tuple[str, ...]:
-        """Return the primaries whose replies a request needs besides its quorum."""
-        slow = self._slow_nodes(coordinator)
-        if self._model.is_linearizable or not slow.catching_up:
-            return ()
-        primaries = [name for name in self._primaries if name in self._state.reach[coordinator]]
-        if self._level != "quorum":
-            primaries = self._near(coordinator, primaries)
-        has_fallbacks = not {*self._primaries}.issuperset(self._plan(coordinator))
-        return find_awaited(
-            coordinator, primaries, slow, self._dc_by_node, has_fallbacks=has_fallbacks
-        )
+    def _has_awaited(
+        self, coordinator: str, responded: set[str], stored: set[str] | None = None
+    ) -> bool:
+        """Return whether a request gets the replies that it needs besides its quorum.
+
+        `stored` holds the nodes that acknowledge a write, and is None for a read.
+        """
+        slow, reach = self._slow_nodes(coordinator), self._state.reach[coordinator]
+        if not slow.catching_up:
+            return True
+        primaries = [name for name in self._primaries if name in reach]
+        plan, dcs = self._plan(coordinator), self._dc_by_node
+        self.has_used_fallbacks = True
+        preference = PreferenceList(self._primaries, self.fallbacks)
+        avoided = find_avoided(preference, {*self._model.ring.members} - reach, plan, dcs)
+        if self._level == "local" or (self._level == "each" and stored is None):
+            primaries, avoided = (
+                self._near(coordinator, primaries),
+                self._near(coordinator, avoided),
+            )
+        awaited = find_awaited(coordinator, primaries, slow, dcs, is_bypassing=bool(avoided))
+        return (stored if avoided and stored is not None else responded).issuperset(awaited)
 
     def _has_quorum(
         self, coordinator: str, nodes: Collection[str], needed: int, *, reads: bool = False
@@ -300,7 +317,7 @@ class _Range:
 
     def _reads(self, coordinator: str) -> ReadAvailability:
         state, readers, r = self._state, self._readers(coordinator), self._quorum.r
-        if r > 1 and not readers.issuperset(self._awaited(coordinator)):
+        if r > 1 and not self._has_awaited(coordinator, readers):
             return ReadAvailability.NONE
         bypassed = self._slow_nodes(coordinator).stragglers & {*self._primaries}
         readers |= {name for name in bypassed if state.answers_get(coordinator, name)}
@@ -322,7 +339,7 @@ class _Range:
         has_quorum = self._has_quorum(coordinator, stored, quorum.w)
         if self._model.is_last_write_wins or not has_quorum:
             return has_quorum
-        if quorum.w > 1 and not responded.issuperset(self._awaited(coordinator)):
+        if not self._has_awaited(coordinator, responded, stored):
             return False
         reported = stored
         if not (

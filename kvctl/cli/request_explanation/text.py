@@ -71,10 +71,10 @@ def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
         needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
         yield f"It needed {', and '.join(needs)}."
         if awaited := sorted({*facts.tallies[0].awaited} - {coordinator}):
-            reason = "a replica is catching up after a bypass"
-            if facts.bypassed:
-                reason = f"it bypassed {join_with_and(facts.bypassed)}"
-            yield f"It also had to wait for {join_with_and(awaited)}, because {reason}."
+            yield (
+                f"It also had to wait for {join_with_and(awaited)}, because a slow node is being "
+                "bypassed or is catching up."
+            )
     if _was_retried(evidence):
         yield "The request took more than one attempt, and the rows describe only this one."
 

@@ -14,27 +14,41 @@ from collections.abc import Collection, Sequence
 
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.ring.bypass import find_awaited, is_bypassing, is_current
+from kvctl_node.ring.bypass import find_avoided, find_awaited, is_current
 
 
 def add_awaited(
     here: CoordinatingNode, plan: ReplicaPlan, partition: int, count: int, *, reads: bool
 ) -> ReplicaPlan:
     """Return `plan` with the primaries that a request with an R or W of `count` must wait for."""
-    ring, slow, read_plan = here.ring, here.liveness.slow_nodes, plan.read_plan
-    primaries = here.liveness.filter_reachable(ring.map.owners[partition])
-    if read_plan.groups:  # Only these data centers count.
-        dcs = {group.dc for group in read_plan.groups}
-        primaries = tuple(node for node in primaries if ring.dc_by_node[node] in dcs)
-    elif count == 1 and (not reads or _may_read_alone(here, primaries)):
+    ring, liveness, read_plan = here.ring, here.liveness, plan.read_plan
+    slow = liveness.slow_nodes
+    primaries = _in_counted_dcs(
+        here, read_plan, liveness.filter_reachable(ring.map.owners[partition])
+    )
+    if count == 1 and not read_plan.groups and (not reads or _may_read_alone(here, primaries)):
         return plan
-    has_fallbacks = bool(read_plan.fallbacks)
-    awaited = find_awaited(here.name, primaries, slow, ring.dc_by_node, has_fallbacks=has_fallbacks)
+    is_bypassing = False
+    if read_plan.fallbacks and slow.stragglers:
+        preference = ring.preference_list(partition)
+        unreachable = {*liveness.peers} - liveness.reachable
+        avoided = find_avoided(preference, unreachable, read_plan.by_node, ring.dc_by_node)
+        is_bypassing = bool(_in_counted_dcs(here, read_plan, avoided))
+    awaited = find_awaited(here.name, primaries, slow, ring.dc_by_node, is_bypassing=is_bypassing)
     if not awaited:
         return plan
-    must_store = not reads and is_bypassing(slow, has_fallbacks=has_fallbacks)
-    read_plan = read_plan._replace(awaited=awaited, awaited_must_store=must_store)
+    read_plan = read_plan._replace(
+        awaited=awaited, is_bypassing=is_bypassing, awaited_must_store=is_bypassing and not reads
+    )
     return plan._replace(read_subplan=read_plan) if plan.read_subplan else read_plan
+
+
+def _in_counted_dcs(
+    here: CoordinatingNode, plan: ReplicaPlan, nodes: Sequence[str]
+) -> Sequence[str]:
+    """Return those of `nodes` whose data center counts at the request's consistency level."""
+    dcs = {group.dc for group in plan.groups}
+    return [node for node in nodes if here.ring.dc_by_node[node] in dcs] if dcs else nodes
 
 
 def may_miss_bypassing_write(

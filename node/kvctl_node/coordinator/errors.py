@@ -115,7 +115,7 @@ def describe_shortfall(
 def _describe_awaited(quorum: Quorum, plan: ReplicaPlan) -> str:
     """Explain why a request that had enough replies needed more (`kvctl_node.ring.bypass`)."""
     needed = ", ".join(sorted(node for node in quorum.awaited if node not in quorum.acked))
-    if plan.bypassed:
+    if plan.read_plan.is_bypassing:
         return f"a request that bypasses a straggler also needs {needed}"
     return f"a replica is catching up after a bypass, so the request also needs {needed}"
 

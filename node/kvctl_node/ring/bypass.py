@@ -1,8 +1,8 @@
 """The bypass rule: which slow primaries a request leaves out, and which it must wait for.
 
 A *straggler* is a node that knows that it is the slow one: its disk, or every peer that it can
-reach, is too late (`kvctl_node.membership.pace`), and some peer is better connected. A node is
-*catching up* from when it reports that until it has the writes that it missed
+reach, is too late (`kvctl_node.membership.pace`), while other nodes are prompt toward each other. A
+node is *catching up* from when it reports that until it has the writes that it missed
 (`kvctl_node.membership.catch_up`). Any other primary is *current*.
 
 Fallback nodes count toward R and W, so with a bypass, two quorums need not overlap. These rules
@@ -43,12 +43,12 @@ class SlowNodes(NamedTuple):
     """The nodes that may lack a write, including the stragglers, and possibly the coordinator."""
 
 
-def can_bypass(members: int, n: int, w: int) -> bool:
+def can_bypass(members: int, n: int, w: int, *, is_sloppy: bool) -> bool:
     """Return whether a cluster with these defaults ever bypasses a node.
 
     With W=1, a straggler acknowledges writes on its own, and a bypass would hide them from reads.
     """
-    return members > n and w > 1
+    return is_sloppy and members > n and w > 1
 
 
 def is_straggler(
@@ -56,8 +56,8 @@ def is_straggler(
 ) -> bool:
     """Return whether a node that can reach `peers`, and finds some `too_late`, is a straggler.
 
-    `has_slow_disk` is true if its own disk is too late, and `is_outpaced` if a peer is better
-    connected. A cluster that is slow everywhere thus has no straggler.
+    `has_slow_disk` is true if its own disk is too late, and `is_outpaced` if one of its peers
+    has a prompt peer. A cluster that is slow everywhere thus has no straggler.
     """
     return is_outpaced and (has_slow_disk or peers <= too_late)
 
@@ -86,9 +86,18 @@ def assign_prompt_slots(
     return [replaced.get(slot.primary, slot) for slot in slots]
 
 
-def is_bypassing(slow: SlowNodes, *, has_fallbacks: bool) -> bool:
-    """Return whether stragglers may have affected the choice of a request's fallback nodes."""
-    return has_fallbacks and bool(slow.stragglers)
+def find_avoided(
+    preference: PreferenceList,
+    unreachable: Collection[str],
+    planned: Collection[str],
+    dc_by_node: Mapping[str, str] = SINGLE_DC,
+) -> list[str]:
+    """Return the nodes that a sloppy quorum would normally use, but that are not `planned`.
+
+    A request *bypasses* these, whether they are primaries or fallback nodes.
+    """
+    usual = (slot.node for slot in assign_slots(preference, unreachable, dc_by_node))
+    return [node for node in usual if node is not None and node not in planned]
 
 
 def find_awaited(
@@ -97,14 +106,14 @@ def find_awaited(
     slow: SlowNodes,
     dc_by_node: Mapping[str, str] = SINGLE_DC,
     *,
-    has_fallbacks: bool,
+    is_bypassing: bool,
 ) -> tuple[str, ...]:
     """Return those of the reachable `primaries` whose replies a request needs besides its quorum.
 
     A catch-up lasts for as long as hints are held. A request that bypasses nothing therefore
     does without a primary that is too late, if it has a current one.
     """
-    if is_bypassing(slow, has_fallbacks=has_fallbacks):
+    if is_bypassing:
         unawaited = slow.stragglers
     elif is_current(coordinator, primaries, slow) or slow.catching_up.isdisjoint(primaries):
         return ()

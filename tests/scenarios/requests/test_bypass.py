@@ -132,6 +132,7 @@ def test_straggler_redirects_even_a_request_that_needs_no_peer(nodes):
         pytest.param({"nodes": 4}, between(PAIR, ("n3", "n4"), TOO_LATE_S), id="two groups"),
         pytest.param({}, between(names(5), names(5), TOO_LATE_S), id="slow everywhere"),
         pytest.param({"nodes": 3}, between(["n1"], names(3), TOO_LATE_S), id="no fallback node"),
+        pytest.param({"mode": "strict"}, between(["n1"], names(5), TOO_LATE_S), id="strict"),
         pytest.param({"w": 1}, between(["n1"], names(5), TOO_LATE_S), id="W=1"),
     ],
 )
@@ -140,6 +141,28 @@ def test_no_node_reports_that_it_is_a_straggler(options, links):
     set_links(cluster, links)
     assert Lag.STRAGGLER not in lags(cluster).values()
     assert not cluster.client.get(cluster.key_on("n1"), via="n1", r=1).found
+
+
+def test_stragglers_are_bypassed_although_no_link_is_fast():
+    cluster = LateCluster()
+    others = names(5)[2:]
+    set_links(cluster, between(others, others, 0.25) | between(PAIR, names(5), TOO_LATE_S), 15)
+    assert cluster.client.put(cluster.key_on(*names(3)), "v", via="n3").hinted
+
+
+def test_straggler_of_another_key_does_not_change_a_write():
+    cluster = LateCluster(7)
+    cluster.slow_down("link", TOO_LATE_S, "n7")
+    cluster.kill("n1")
+    cluster.hosts["n2"].storage.full = True
+    cluster.run_for(1)
+    ring = cluster.ring
+    key = next(
+        key
+        for key in keys_on_first_three(cluster)
+        if ring.preference_list(ring.partition_of(key)).fallbacks[0] != "n7"
+    )
+    assert "n3" in cluster.client.put(key, "v", via="n3", blind=True).acked
 
 
 def test_nothing_is_bypassed_beside_a_node_of_an_older_release(monkeypatch):

@@ -168,3 +168,23 @@ def test_resumed_node_is_not_late():
 )
 def test_redirect_flag_follows_every_released_field(message):
     assert msgspec.structs.fields(message)[-1].name == "may_redirect"
+
+
+def test_large_cluster_ignores_the_round_trips_of_its_start_up():
+    cluster = LateCluster(21, partitions=32)
+    cluster.kill("n1")
+    cluster.start("n1")
+    inject(cluster, LastingFault(21, ("n1",), "link", 0.5))
+    cluster.run_for(2.5)
+    cluster.network.quality.clear()
+    cluster.run_for(4)
+    assert "peer_late" not in {kind for node, kind, _ in cluster.events if node == "n1"}
+
+
+def test_large_cluster_notices_a_recovery_without_waiting_for_each_turn():
+    cluster = LateCluster(21, partitions=32)
+    liveness = cluster.node("n1").parts.membership.liveness
+    inject(cluster, LastingFault(21, ("n1",), "link", 0.5))
+    assert cluster.run_until(lambda: len(liveness.late) == 20, 30)
+    cluster.network.quality.clear()
+    assert cluster.run_until(lambda: not liveness.late, 2)

@@ -76,8 +76,8 @@ def last_current_primary_is_bypassed(patch):
 
 
 def bypass_does_not_wait_for_the_other_primaries(patch):
-    def find_awaited(*arguments, has_fallbacks):
-        return () if has_fallbacks else bypass.find_awaited(*arguments, has_fallbacks=False)
+    def find_awaited(*arguments, is_bypassing):
+        return () if is_bypassing else bypass.find_awaited(*arguments, is_bypassing=False)
 
     patch.setattr(awaited_primaries, "find_awaited", find_awaited)
 
@@ -99,7 +99,7 @@ def read_of_one_replica_never_waits(patch):
 
 
 def cluster_with_w_1_bypasses(patch):
-    patch.setattr(service, "can_bypass", lambda members, n, w: members > n)
+    patch.setattr(service, "can_bypass", lambda *_, is_sloppy: is_sloppy)
 
 
 MUTANTS = {

@@ -41,7 +41,7 @@ def test_slow_node_costs_no_more_than_a_dead_one(fault):
     ("owner", "name", "replacement", "fault"),
     [
         (Redirector, "_should_redirect", lambda *_: False, SLOW_PROPOSER),
-        (service, "can_bypass", lambda *_: False, TWO_SLOW_LINKS),
+        (service, "can_bypass", lambda *_, **__: False, TWO_SLOW_LINKS),
         (MembershipService, "commit_ms", 0, TWO_SLOW_DISKS),
     ],
     ids=["no redirects", "no bypass", "no report of commits"],
