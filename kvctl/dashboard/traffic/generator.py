@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 KEY_COUNT = 50
 SHARED_KEY_COUNT = 3
 SHARED_RETRY_TURNS = 10
-"""How often a side that rejects writes retries a shared key, whose read counts as a success."""
+"""How often a side retries the shared keys after a failure. Some may be out of its reach."""
 REQUEST_INTERVAL_S = 0.05
 TIMEOUT_S = 1.0
 CLEANUP_RETRY_S = 2.0
@@ -56,6 +56,8 @@ class Tally:
     """The latest outcomes of each operation, oldest first."""
     shared_keys_due: deque[int] = field(default_factory=lambda: deque(range(SHARED_KEY_COUNT)))
     """The numbers of the shared keys that a side has yet to update, in the order of attempts."""
+    shared_retry_turn: int = 0
+    """The client's turn from which it may update those keys."""
 
     def record(self, operation: str, outcome: Outcome) -> None:
         """Add an outcome. This adds no dictionary key, so another thread may be iterating."""
@@ -137,10 +139,9 @@ class TrafficGenerator:
             turn, is_read = divmod(next(numbers), 2)
             nodes = tally.nodes
             via = nodes[turn % len(nodes)] if nodes else None
-            is_rejecting = tally.recent["put"][-1:] == (Outcome.REJECTED,)
-            may_update = not is_rejecting or turn % SHARED_RETRY_TURNS == 0
-            if self._side and has_contexts and not is_read and may_update:
+            if self._side and has_contexts and not is_read and turn >= tally.shared_retry_turn:
                 self._update_shared_keys(engine, client, tally)
+                tally.shared_retry_turn = turn + SHARED_RETRY_TURNS
             if is_read:
                 key = f"{self._prefix}{(turn + KEY_COUNT // 2) % KEY_COUNT}".encode()
                 operation, send = "get", partial(self._read, client, key, via)
@@ -155,15 +156,16 @@ class TrafficGenerator:
         due = tally.shared_keys_due
         while due and self.tally is tally and not self.is_stopping:
             key = f"{self._prefix}s{due[0]}".encode()
-            if not self._update_shared_key(engine, client, key, tally.nodes):
+            update = partial(self._update_shared_key, engine, client, key, tally.nodes)
+            if self._meter.measure("put", update) is not Outcome.OK:
                 due.rotate(-1)
                 return
             due.popleft()
 
     def _update_shared_key(
         self, engine: Engine, client: KeyValueClient, key: bytes, nodes: Sequence[str]
-    ) -> bool:
-        """Read a key through one of `nodes`, and replace the value read. Return False on failure.
+    ) -> Outcome:
+        """Read a key through one of `nodes`, and replace the value read.
 
         A replica coordinates both requests if possible, and the read has R=1. The write thus takes
         effect even if the side has only one replica, and has not detected the partition yet.
@@ -176,17 +178,17 @@ class TrafficGenerator:
             current = client.get(key, r=1, via=via)
             is_linearizable = current.revision is not None
             if len(current.siblings) > 1 or is_linearizable:
-                return True
+                return Outcome.OK
             value = f"written on side {self._side}"
             self._contexts[key] = client.put(key, value, context=current.context, via=via).context
         except IndeterminateError:
             self._contexts.setdefault(key, None)
             self._uncertain.add(key)
-            return False
+            return Outcome.INDETERMINATE
         except StoreError:
-            return False
+            return Outcome.REJECTED
         self._shared.add(key)
-        return True
+        return Outcome.OK
 
     def _write(
         self, client: KeyValueClient, key: bytes, value: bytes, via: str | None, has_contexts: bool
