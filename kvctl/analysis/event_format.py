@@ -191,12 +191,12 @@ def _describe_read_repairs(group: Sequence[NodeEvent]) -> str:
 
 
 def _describe_stalls(group: Sequence[NodeEvent]) -> str:
-    node, times = group[0].node, pluralize(len(group), "time")
+    node, count = group[0].node, len(group)
     if commits_ms := [integer_field(event, "commit_ms") for event in group if _blames_disk(event)]:
         commit = format_duration(median_low(commits_ms) / 1000)
-        return f"{node} has a slow disk: commits take {commit}  (stalled {times})"
+        return f"{node} has a slow disk: commits take {commit}  ({pluralize(count, 'stall')})"
     longest_ms = max(integer_field(event, "stalled_ms") for event in group)
-    return f"{node} was stalled {times}, for up to {format_duration(longest_ms / 1000)}"
+    return f"{node} was stalled {count} times, for up to {format_duration(longest_ms / 1000)}"
 
 
 def _blames_disk(stall: NodeEvent) -> bool:

@@ -76,7 +76,8 @@ def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[s
     if names := [name for name in lateness.nodes if name not in except_for]:
         longest_ms = max(lateness.nodes[name].round_trip_ms for name in names)
         clauses.append(_describe_state(names, f"late ({format_duration(longest_ms / 1000)})"))
-    if links := lateness.links:
+    links = {link: ms for link, ms in lateness.links.items() if not {*link} & {*except_for}}
+    if links:
         subject = f"{len(links)} links are" if len(links) > 1 else f"{'<>'.join(min(links))} is"
         clauses.append(f"{subject} late ({format_duration(max(links.values()) / 1000)})")
     return clauses

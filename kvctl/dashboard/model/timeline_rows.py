@@ -5,7 +5,7 @@
     12:00:14.277  n2 is down  (reported by n1,n3)
     12:00:20.720  operator killed n3
     12:00:20.720  1,500 requests from bench failed in 15s  (1,500 rejected)
-    12:00:20.729  cause: no quorum  (4,512 attempts at the nodes, counting retries)
+    12:00:20.729  cause: no quorum  (4,512 attempts, with retries)
     12:00:34.535  operator started n2,n3
     12:00:37.565  n2 caught up on 3,342 hints from n1,n3
 
@@ -31,7 +31,13 @@ from kvctl.analysis.event_format import (
     integer_field,
     liveness_subject,
 )
-from kvctl.analysis.failure_periods import BACKLOG_MS, failure_periods, follows_pause, read_failures
+from kvctl.analysis.failure_periods import (
+    BACKLOG_MS,
+    Span,
+    failure_periods,
+    follows_pause,
+    read_failures,
+)
 from kvctl.analysis.happened_before import EventKey, event_key
 from kvctl.analysis.incidents import Incident
 from kvctl.analysis.interventions import INTERVENTION_KINDS, Action, fault_label, find_actions
@@ -74,32 +80,34 @@ def folded_rows(
 
 
 def _group_reactions(events: Sequence[NodeEvent]) -> list[list[NodeEvent]]:
-    """Group the events, and add the suspicions that repeated stalls caused to the stalls' group."""
+    """Group the events, and add the outages that repeated stalls caused to the stalls' group."""
     groups = group_events(events)
     stalls = [
-        [*group, *_passing_suspicions(group, groups)]
+        [*group, *_outages_during(group, groups)]
         for group in groups
         if group[0].kind == "was_stalled" and len(group) > 1
     ]
     taken = {event_key(event) for group in stalls for event in group}
-    # Without the suspicions between them, the hints for the stalled node form one group too.
+    # Without the outages between them, the hints for the stalled node form one group too.
     return stalls + group_events(event for event in events if event_key(event) not in taken)
 
 
-def _passing_suspicions(
+def _outages_during(
     stalls: Sequence[NodeEvent], groups: Sequence[Sequence[NodeEvent]]
 ) -> Iterator[NodeEvent]:
-    """Yield the events of each suspicion that began and ended during a node's stalls."""
+    """Yield the events of each outage that began and ended during a node's stalls.
+
+    The first one in which the node was marked down is left out, so that it keeps its rows.
+    """
     about_node = [group for group in groups if liveness_subject(group[0]) == stalls[0].node]
+    first_ms, last_ms, was_down = stalls[0].at_ms, stalls[-1].at_ms + BACKLOG_MS, False
     for outage, recovery in pairwise(about_node):
-        if (
-            outage[0].kind in OUTAGE_KINDS
-            and recovery[0].kind in RECOVERY_KINDS
-            and all(event.kind != "member_down" for event in outage)
-            and stalls[0].at_ms <= outage[0].at_ms
-            and recovery[-1].at_ms <= stalls[-1].at_ms + BACKLOG_MS
-        ):
-            yield from (*outage, *recovery)
+        is_pair = outage[0].kind in OUTAGE_KINDS and recovery[0].kind in RECOVERY_KINDS
+        if is_pair and first_ms <= recovery[-1].at_ms <= last_ms:
+            if not was_down and any(event.kind == "member_down" for event in outage):
+                was_down = True
+            elif first_ms <= outage[0].at_ms:
+                yield from (*outage, *recovery)
 
 
 def _attempt_rows(
@@ -110,11 +118,15 @@ def _attempt_rows(
         attempts, is_minor = pluralize(failures.count, "attempt"), True
         if follows_pause(failures.span, events):
             text = f"{attempts} expired while a node was stalled"
-        elif any(outage.span.covers(failures.span) for outage in outages):
-            text = f"cause: {failures.listed_causes}  ({attempts} at the nodes, counting retries)"
+        elif any(_coincide(outage.span, failures.span) for outage in outages):
+            text = f"cause: {failures.listed_causes}  ({attempts}, with retries)"
         else:
             text, is_minor = failures.describe(), False
         yield TimelineRow(failures.first_ms, text, group, group[0], is_minor)
+
+
+def _coincide(first: Span, second: Span) -> bool:
+    return first.covers(second) and second.covers(first)
 
 
 def _outage_row(outage: Incident, actions: Sequence[Action]) -> ClientRow:

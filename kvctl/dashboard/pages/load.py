@@ -174,9 +174,7 @@ class LoadPage(Page):
         period = f"in the last {format_span(context.load_window.span_ms)}"
         if (since_ms := context.counted_since_ms) is not None:
             period = f"since {format_time_of_day(since_ms)}"
-        _set_title(
-            self.table, f"by node (failures {period}, counting retries; server-side latency)"
-        )
+        _set_title(self.table, f"as each node saw it (failed attempts {period}, counting retries)")
         pane = self.query_one("#autoscale", TextPane)
         status = None if view.autoscale is None else view.autoscale.status
         pane.display = status is not None

@@ -64,7 +64,10 @@ DETAILS_HEIGHT_MIN = 30
 
 _KINDS_BY_STYLE = {
     BAD: ("member_down", "hint_dropped", "fault_set", "copy_lost", FAILURE_KIND),
-    WARN: ("member_suspected", "peer_unreachable", "peer_late", "hint_stored", "sibling_created"),
+    WARN: (
+        *("member_suspected", "peer_unreachable", "peer_late", "was_stalled"),
+        *("hint_stored", "sibling_created"),
+    ),
     OK: (
         *("member_alive", "peer_reachable", "peer_prompt", "member_refuted"),
         *("hint_delivered", "fault_lifted"),

@@ -58,7 +58,7 @@ def test_a_demo_on_a_small_screen_gives_the_entire_page_to_the_chart() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.app.action_show_page("load")
         await dashboard.until(
-            lambda: "kill n2" in dashboard.text and "by node" not in dashboard.text
+            lambda: "kill n2" in dashboard.text and "each node" not in dashboard.text
         )
         await dashboard.pilot.resize_terminal(120, 50)
         await dashboard.until(lambda: "REJECTED" in dashboard.text)

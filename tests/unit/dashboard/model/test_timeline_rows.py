@@ -39,13 +39,14 @@ def test_the_clients_row_follows_the_fault_within_its_first_second() -> None:
     assert [row.text for row in found[4:7]] == [
         "operator killed n3",
         "1,000 requests from bench failed in 10s",
-        "cause: no quorum  (3,000 attempts at the nodes, counting retries)",
+        "cause: no quorum  (3,000 attempts, with retries)",
     ]
     assert found[5] == ClientRow(to_ms(10), found[5].text, "990 rejected, 10 unknown")
 
 
-def test_attempts_that_outlast_the_clients_failures_keep_their_own_length() -> None:
-    load = LoadSample(to_ms(10), to_ms(12), RequestCounts(rejected=5))
+@pytest.mark.parametrize("ended_s", [12, 40])
+def test_attempts_are_the_cause_only_of_failures_that_last_as_long(ended_s: int) -> None:
+    load = LoadSample(to_ms(10), to_ms(ended_s), RequestCounts(rejected=5))
     found = folded_rows(sort_causally(two_kills().events), [Incident(load, clients="T")])
     assert found[6].text.startswith("3,000 attempts failed in 10s")
 
@@ -53,7 +54,7 @@ def test_attempts_that_outlast_the_clients_failures_keep_their_own_length() -> N
 @pytest.mark.parametrize(
     ("commit_ms", "expected"),
     [
-        ({"commit_ms": 3000}, "n2 has a slow disk: commits take 3s  (stalled 4 times)"),
+        ({"commit_ms": 3000}, "n2 has a slow disk: commits take 3s  (4 stalls)"),
         ({"commit_ms": 2}, "n2 was stalled 4 times, for up to 12s"),
         ({}, "n2 was stalled 4 times, for up to 12s"),
     ],
@@ -73,11 +74,11 @@ def test_repeated_stalls_share_a_row_that_names_a_reported_disk(
     ]
 
 
-def test_the_row_of_repeated_stalls_absorbs_their_suspicions_but_no_verdict() -> None:
+def test_the_row_of_repeated_stalls_absorbs_their_outages_except_the_first_verdict() -> None:
     history = History()
     for at_s in (1, 11, 16, 21, 26, 41):
         history.add("n1", at_s, "member_suspected", member="n2", because="silent")
-        if at_s == 21:
+        if at_s in (21, 26):
             history.add("n1", at_s, "member_down", member="n2")
         if 10 < at_s < 40:
             history.add("n1", at_s, "hint_stored", target="n2", count=1, writes=1, queued=1)

@@ -64,6 +64,7 @@ def test_crowded_labels_are_stacked_and_fit_any_size() -> None:
         load.operator("paused", f"long-node-name-{number}").run(1, n1=IDLE, n2=IDLE, n3=IDLE)
     context = load.context()
     assert all(mark.label in "".join(chart(context, 80, 24)) for mark in context.incident_marks)
+    assert "p99" in "".join(chart(context, 80, 6)), "labels must not crowd out a plot"
     for width, height in product((0, 35, 36, 80), range(14)):
         lines = chart(context, width, height)
         assert len(lines) <= height and all(len(line) <= width for line in lines)

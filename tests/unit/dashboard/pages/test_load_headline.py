@@ -10,7 +10,9 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import LOAD_MAX
 from kvctl.dashboard.widgets.load_headline import load_headlines
+from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.request_counts import RequestCounts
+from tests.unit.analysis.cluster_view.scripted_cluster import node_response
 from tests.unit.dashboard.scripted_load import (
     HEALTHY,
     IDLE,
@@ -109,7 +111,7 @@ def test_the_nodes_attempts_are_left_out_if_the_clients_failed_too() -> None:
 
 
 def test_the_nodes_attempts_count_as_an_incident_if_no_client_was_measuring() -> None:
-    load = ScriptedLoad().run(2, n1=REJECTING).run(9, n1=SERVING)
+    load = ScriptedLoad().run(2, n1=RequestCounts(rejected=200, unknown=100)).run(9, n1=SERVING)
     assert headlines(load.clients(a={"rejected": 1}).run(1, n1=IDLE)) == [
         "FAILING  1 request from bench failed in the last 1s",
         "1 other incident: 600 failed attempts",
@@ -211,6 +213,15 @@ def test_a_cut_client_link_has_an_unknown_cost(link: str, effects: dict, is_cut:
     load.run(12, n1=SERVING).event("n1", "fault_lifted", fault="f1").run(3, n1=SERVING)
     cut = ["a client link was cut for 12s from TIME; cost to clients unknown"]
     assert (headlines(load) == cut) == is_cut
+
+
+def test_a_client_link_that_is_still_cut_raises_an_alarm() -> None:
+    load = ScriptedLoad().run(7, n1=SERVING)
+    fault = LinkFault(id="f1", kind="link", links=(("n1", "client"),), drop=True)
+    for _ in range(4):
+        load.now_ms += 1000
+        load.observations.append(node_response("n1", load.now_ms, faults=[fault]))
+    assert headlines(load)[0].startswith("CUT  a client link has been cut for 3s")
 
 
 def test_the_backlog_of_a_pause_raises_no_alarm_but_later_failures_do() -> None:
