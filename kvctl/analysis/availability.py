@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.connectivity import Sides, serving_nodes
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.impairments import Impairments
+from kvctl.analysis.impairments import Impairments, loses_requests_at_random
 from kvctl.analysis.request_model import (
     UNAVAILABLE,
     RangeAvailability,
@@ -27,6 +27,7 @@ from kvctl.analysis.request_model import (
     ReadAvailability,
     RequestModel,
     best_of,
+    has_stranded_coordinator,
     range_availability,
 )
 from kvctl.schemas.faults import ClusterOutlook, SideOutlook
@@ -62,6 +63,14 @@ def ring_availability(model: RequestModel, within: frozenset[str] | None = None)
         tuple(map(cache(best_of), zip(*sides, strict=True)))
         or (UNAVAILABLE,) * model.ring.partitions
     )
+
+
+@lru_cache(maxsize=8)
+def describe_sporadic_failures(model: RequestModel) -> str:
+    """Say why requests can fail although their ranges have quorums, or return "" if none can."""
+    if loses_requests_at_random(model.impairments.faults):
+        return "requests can fail at random"
+    return "some writes time out" if has_stranded_coordinator(model) else ""
 
 
 def _side_outlook(model: RequestModel, nodes: frozenset[str], ranges: Ranges) -> SideOutlook:

@@ -16,13 +16,14 @@ from msgspec import structs
 from kvctl.analysis.availability import (
     cluster_outlook,
     describe_availability,
+    describe_sporadic_failures,
     format_share,
     predicted_keys,
     ring_availability,
 )
 from kvctl.analysis.cluster_view.connectivity import connected_groups
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
-from kvctl.analysis.impairments import CLIENT_TIMEOUT_MS, Impairments, loses_requests_at_random
+from kvctl.analysis.impairments import CLIENT_TIMEOUT_MS, Impairments
 from kvctl.analysis.request_model import RequestModel
 from kvctl.engine.reports import ClusterStatus
 from kvctl.text.durations import format_duration
@@ -69,10 +70,8 @@ def check_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing
     if "" in config.linearizable:
         model = model.for_linearizable_keys()
     noun = predicted_keys(config.linearizable)
-    summary = _describe_losses(model, noun)
-    if not summary and loses_requests_at_random(status.in_force):
-        summary = "requests can fail at random"
-    elif not (summary or problems or status.split):
+    summary = _describe_losses(model, noun) or describe_sporadic_failures(model)
+    if not (summary or problems or status.split):
         summary = "all keys are available"
     outlook = cluster_outlook(model)
     readable, writable = (

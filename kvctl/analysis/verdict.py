@@ -6,10 +6,15 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple
 
-from kvctl.analysis.availability import Ranges, describe_availability, predicted_keys
+from kvctl.analysis.availability import (
+    Ranges,
+    describe_availability,
+    describe_sporadic_failures,
+    predicted_keys,
+    request_model,
+)
 from kvctl.analysis.cluster_view.connectivity import observed_lateness
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
-from kvctl.analysis.impairments import loses_requests_at_random
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
@@ -62,8 +67,12 @@ def verdict(
         effects = losses
     elif warnings or keyspaces or "corrupt" in failed_states:
         effects = [""]  # Requests may fail even though every range has its quorums.
-    elif loses_requests_at_random(view.faults.values()):
-        effects = ["requests can fail at random"]
+    elif (
+        view.faults
+        and (model := request_model(view))
+        and (sporadic := describe_sporadic_failures(model))
+    ):
+        effects = [sporadic]
     else:
         effects = [f"all {noun} are available"]
     versions = _versions(problems, faults, effects)

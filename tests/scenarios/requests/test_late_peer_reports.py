@@ -7,7 +7,12 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from kvctl.analysis.availability import cluster_outlook, request_model, ring_availability
+from kvctl.analysis.availability import (
+    cluster_outlook,
+    describe_sporadic_failures,
+    request_model,
+    ring_availability,
+)
 from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.observation import NodeResponse
 from kvctl.analysis.impairments import Impairments
@@ -45,6 +50,18 @@ def view_of(cluster, faults=()):
 def headline(view):
     sides = {"": ring_availability(request_model(view))}
     return verdict(view, node_conditions(view), sides).texts[0]
+
+
+def cluster_with_slow_links(mode, victims, others):
+    """Return a cluster that has noticed slow links between two groups, and its model."""
+    cluster = LateCluster(mode=mode)
+    links = between(victims, others, 1.2) | between(others, victims, 1.2)
+    apply_stage(cluster, Stage(0, links))
+    cluster.run_for(10)
+    fault = {"id": "f1", "kind": "link", "links": [*links], "delay_ms": 1200}
+    faults = [msgspec.convert(fault, LinkFault)]
+    impairments = Impairments.from_reports(snapshots_of(cluster), faults, frozenset(), 2000)
+    return cluster, RequestModel(cluster.ring, cluster.config.quorum, impairments)
 
 
 def link_fault(*victims, **effect):
@@ -145,6 +162,20 @@ def test_dashboard_promises_nothing_under_random_loss():
     assert headline(view) == "1 active fault; requests can fail at random"
 
 
+@pytest.mark.parametrize("mode", ["sloppy", "strict"])
+@pytest.mark.parametrize(
+    ("victims", "others", "fails"),
+    [(NAMES[:2], NAMES[2:], True), (NAMES[:1], NAMES, False), (NAMES[:1], NAMES[2:], False)],
+    ids=["two groups", "straggler", "some links"],
+)
+def test_timeouts_are_predicted_only_if_no_redirect_avoids_them(mode, victims, others, fails):
+    cluster, model = cluster_with_slow_links(mode, victims, others)
+    with cluster.client.batch() as batch:
+        puts = [batch.put(f"k{number}", "v") for number in range(200)]
+    assert any(put.error for put in puts) == fails
+    assert describe_sporadic_failures(model) == ("some writes time out" if fails else "")
+
+
 def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():
     cluster = LateCluster()
     key = cluster.key_on("n1", "n2")
@@ -162,14 +193,8 @@ def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():
     ids=["two stragglers", "three stragglers", "some links"],
 )
 def test_prediction_matches_the_requests(mode, victims, others):
-    cluster = LateCluster(mode=mode)
-    links = between(victims, others, 1.2) | between(others, victims, 1.2)
-    apply_stage(cluster, Stage(0, links))
-    cluster.run_for(10)
-    fault = {"id": "f1", "kind": "link", "links": [*links], "delay_ms": 1200}
-    faults = [msgspec.convert(fault, LinkFault)]
-    impairments = Impairments.from_reports(snapshots_of(cluster), faults, frozenset(), 2000)
-    outlook = cluster_outlook(RequestModel(cluster.ring, cluster.config.quorum, impairments))
+    cluster, model = cluster_with_slow_links(mode, victims, others)
+    outlook = cluster_outlook(model)
     keys = {cluster.ring.partition_of(key): key for key in (b"k%d" % n for n in range(2000))}
     assert len(keys) == outlook.partitions
     with cluster.client.batch() as batch:
