@@ -156,7 +156,7 @@ class ProgramWorkload(Workload):
         super().__init__(cluster, arguments, stdin, environment={})
 
     def stop(self, timeout_s: float | None, pause: Pause) -> Observation:
-        had_printed = bool(self._child.stdout or self._child.stderr)
+        had_stderr = bool(self._child.stderr)
         self._needs_output = True
         self.abort()
         observation = self.wait(timeout_s, pause)
@@ -166,7 +166,7 @@ class ProgramWorkload(Workload):
         # A program that handles the signal has started. A pipeline hides whether it did.
         may_not_have_started = is_stopped or self._child.had_pipeline
         # What a program prints to stderr after the signal may only be a traceback.
-        if may_not_have_started and not (had_printed or observation.result.stdout):
+        if may_not_have_started and not (had_stderr or observation.result.stdout):
             cut_off = "the program was stopped before it had printed anything; set `ready`"
         if self._child.undisturbed_output is not None:
             stdout, stderr = self._child.undisturbed_output

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.bench.progress import Snapshot
 from kvctl.bench.runner import BenchReport, aggregate
@@ -32,12 +33,10 @@ class Bench:
     def after(self, seconds: float, action: Callable[..., object], *arguments: object) -> None:
         self.driver.clock.after(seconds, partial(action, *arguments))
 
-    def run(
-        self, *, timeout_s: float = 1, allow_stale: bool = False, **changes: Any
-    ) -> BenchReport:
+    def run(self, *, timeout_s: float = 1, **changes: Any) -> BenchReport:
         defaults = {"rate": 10, "seconds": 8, "warm_up_s": 0.8, "keys": KEYS, "in_flight": 10}
         options = WorkloadOptions(**defaults | changes)
-        client = self.driver.client("bench", timeout_s=timeout_s, allow_stale=allow_stale)
+        client = self.driver.client("bench", timeout_s=timeout_s)
         workload = self.workload = WorkloadClient(client, options, 1, clock=self.driver.monotonic)
         workload.preload()
         return aggregate(options, [workload.run()])
@@ -69,8 +68,10 @@ Start = Callable[..., Bench]
 def start(monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     with ExitStack() as stack:
 
-        def create(nodes: int, **options: Any) -> Bench:
+        def create(nodes: int, *, allow_stale: bool = False, **options: Any) -> Bench:
             cluster = SimulatedCluster(nodes, **{"r": 1, "w": 1, "partitions": 8} | options)
+            if allow_stale:
+                cluster = SimulatedCluster(config=replace(cluster.config, allow_stale=True))
             driver = stack.enter_context(Driver(cluster, 0))
             monkeypatch.setattr(time, "sleep", driver.sleep)
             return Bench(cluster, driver)
@@ -115,6 +116,15 @@ def test_a_row_reports_the_requests_that_a_stall_holds_up(
     assert stalled.waiting == waiting
     assert stalled.oldest_waiting_ms == pytest.approx(3000, abs=130)
     assert (last.waiting, last.oldest_waiting_ms, report.stale) == (0, None, 0)
+
+
+def test_a_row_after_the_end_reports_the_requests_that_are_still_in_flight(start: Start) -> None:
+    bench = start(1)
+    bench.after(0.05, bench.cluster.pause, "n1")
+    bench.after(2, bench.add_row)
+    bench.after(3, bench.cluster.resume, "n1")
+    bench.run(timeout_s=30, workload="get", seconds=0.5, warm_up_s=0)
+    assert [row.waiting for row in bench.rows] == [4]  # The first of five preceded the pause.
 
 
 def test_requests_that_a_client_cannot_catch_up_on_are_missed(start: Start) -> None:
@@ -169,11 +179,11 @@ def test_verify_calls_no_key_lost_while_a_replica_is_down(start: Start) -> None:
     assert "n3" in report.unchecked_reason
 
 
-def test_verify_accepts_no_stale_read_although_the_client_allows_them(start: Start) -> None:
-    bench = start(3, r=2, w=2, mode="sloppy")
+def test_verify_accepts_no_stale_read_although_the_cluster_allows_them(start: Start) -> None:
+    bench = start(3, r=2, w=2, mode="sloppy", allow_stale=True)
     bench.after(1, bench.cluster.kill, "n2")
     bench.after(1, bench.cluster.kill, "n3")
-    report = bench.run(workload="get", verify=True, seconds=1, allow_stale=True)
+    report = bench.run(workload="get", verify=True, seconds=1)
     assert (report.lost, report.unchecked) == (0, KEYS)
 
 

@@ -124,6 +124,7 @@ def test_the_measurement_has_the_request_that_is_due_at_its_start_but_no_earlier
     row = meter.snapshot().since(Snapshot())
     expected = {"waiting": (3, 0, 0), "success": (2, 1, 0), "failure": (2, 0, 1)}
     assert (row.waiting, row.ops, row.errors) == expected[outcome]
+    assert row.oldest_waiting_ms == pytest.approx(2500 if outcome == "waiting" else 1500, 0.01)
 
 
 @pytest.mark.parametrize(("due", "size"), [(10_003, 1), (12_500, 3)])

@@ -71,6 +71,7 @@ def outcome(taken: Sample, *checks: str, kind: str = "check") -> str:
         (FROZEN, ["errors equals 0", "ops at_least 1"], "waits"),
         (FROZEN, ["wrong at_most 599"], "waits"),
         (FROZEN, ["errors equals 0", "reads at_most 0"], "holds"),
+        (FROZEN, ["errors equals 0", "reads at_least 0"], "waits"),
         (FROZEN, ["errors at_most 600"], "holds"),
         (FROZEN, ["errors differs_from 7"], "waits"),
         (sample(50, 600, 3, rejected=5), ["errors differs_from 601"], "waits"),

@@ -18,11 +18,14 @@ import pytest
 
 from kvctl.demos import child_process, command_executor, pipelines, workload
 from kvctl.demos.child_process import ChildProcess
-from kvctl.demos.command_executor import RecordedCommand
+from kvctl.demos.command_executor import CommandResult, RecordedCommand
+from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
+from kvctl.demos.scenario import load_scenario
 from kvctl.demos.step import Step
 from kvctl.demos.step_checks import check_step
 from kvctl.demos.variables import Variables
 from kvctl.processes.job import POLL_INTERVAL_S
+from tests.support.demos import step, write_scenario
 
 A, B, C = "pipe:[1]", "pipe:[2]", "pipe:[3]"
 S1, S2, S3, S4 = (f"socket:[{number}]" for number in range(1, 5))
@@ -43,7 +46,7 @@ class Process:
     on_interrupt: str = "exits"
     """`exits`, `continues` or `ignores`. With `forbids` or `vanishes`, sending a signal fails."""
     last_words: bytes = b""
-    """What it prints when it is interrupted."""
+    """What it prints when it is interrupted: to stderr if that is pipe `B`, or else to stdout."""
     lingers: bool = False
 
     @property
@@ -139,6 +142,8 @@ class Session(ChildProcess):
             patch.setattr(child_process, "Popen", lambda *_, **__: MagicMock(returncode=code))
             super().__init__([], {}, b"", child_process.Limits())
         self.pid, self.running = SHELL.pid, processes
+        self._pipes.close()
+        self._pipes = MagicMock(**{"get_map.return_value": {1: "open"}})
         self.stdout += stdout
         self.interrupted: list[int] = []
         self.timeouts = 0
@@ -170,29 +175,40 @@ class Session(ChildProcess):
             raise ProcessLookupError
         if number == signal.SIGINT:
             self.interrupted.append(process.number)
-            self.stdout += process.last_words
+            (self.stderr if process.stderr == B else self.stdout).extend(process.last_words)
         if number != signal.SIGINT or process.on_interrupt == "exits":
             self.running.remove(process)
 
     def wait_until(self, condition: Callable[[], object], timeout_s: float) -> None:
-        if timeout_s > 0 and not condition():
+        if condition():
+            return
+        if timeout_s > POLL_INTERVAL_S:
             outputs = {process.stdout for process in self.running} | {"/dev/null"}
             self.running = [item for item in self.running if item.lingers or item.stdin in outputs]
-            self.timeouts += timeout_s > POLL_INTERVAL_S and not condition()
-        is_open = self.has_daemon or any(process.stdout != C for process in self.running)
-        self._pipes = MagicMock(**{"get_map.return_value": {1: None} if is_open else {}})
+            self.timeouts += not condition()
+        elif not self.has_daemon and all(process.stdout == C for process in self.running):
+            self._pipes.get_map.return_value = {}
+            assert condition(), "the wait for the end of the output has not ended"
 
 
 @contextmanager
-def running(session: Session, ready: str = "", *options: str) -> Iterator[workload.Workload]:
-    def spawn(argv: list[str], environment: dict[str, str], stdin: bytes, *_: object) -> Session:
-        assert (environment["KVCTL_CLUSTER"], stdin) == ("mine", b"input")
+def scripted(session: Session, stdin: bytes = b"") -> Iterator[None]:
+    """Make the session the process of any workload that starts during the block."""
+
+    def spawn(argv: list[str], environment: dict[str, str], given: bytes, *_: object) -> Session:
+        assert (environment["KVCTL_CLUSTER"], given) == ("mine", stdin)
         return session
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(workload, "ChildProcess", spawn)
         patch.setattr(RecordedCommand, "is_replaced", lambda *_: True)
         patch.setattr("os.kill", session.kill)
+        yield
+
+
+@contextmanager
+def running(session: Session, ready: str = "", *options: str) -> Iterator[workload.Workload]:
+    with scripted(session, b"input"):
         program = workload.start_workload("mine", ["exec", *options, "--", "app"], b"input", ready)
         try:
             yield program
@@ -210,8 +226,8 @@ def outcome(session: Session, *options: str, **check: Any) -> tuple[str, str]:
     with running(session, "", *options) as program:
         observation = program.stop(None, pause)
     check = {"claim": "c", "value": "stdout"} | (check or {"lacks": "ERROR"})
-    step = msgspec.convert({"stop": "load", "check": [check]}, Step)
-    results = check_step(1, step, observation, Variables(), "").results
+    fields = msgspec.convert({"stop": "load", "check": [check]}, Step)
+    results = check_step(1, fields, observation, Variables(), "").results
     assert session.running == []
     assert all(result.step == 1 and result.claim for result in results)
     problems = [(result.verdict.value, result.problem) for result in results if result.problem]
@@ -287,6 +303,7 @@ def test_a_verdict_depends_on_how_the_processes_have_ended(
         ((SHELL,), b"." * 4095 + b"\n", 130, ""),
         ((STUBBORN_SHELL,), b"up\n", 0, ""),
         ((SHELL, Process(2, on_interrupt="ignores")), b"up\n", 0, "terminated"),
+        ((STUBBORN_SHELL, APP), b"up\n", 0, ""),
         ((), b"up\n", 0, "already exited"),
     ],
     ids=lambda value: len(value) if isinstance(value, bytes) else None,
@@ -325,6 +342,12 @@ def test_an_earlier_error_on_stderr_fails_although_a_loop_was_interrupted(proc: 
     assert outcome(session, value="stderr", lacks="ERROR")[0] == "no"
 
 
+def test_a_later_error_on_stderr_may_come_from_the_interrupt(proc: Path) -> None:
+    command = Process(4, parent=3, stderr=B, last_words=b"ERROR")
+    session = Session(describe(proc, (SHELL, APP, LOOP, command)), b"up\n", 130)
+    assert outcome(session, value="stderr", lacks="ERROR")[0] == "undecided"
+
+
 def test_a_check_can_hold_on_what_an_interrupted_reader_prints(proc: Path) -> None:
     session = Session(describe(proc, (SHELL, APP, LOOP, FAILING_COMMAND)), b"up\n", 130)
     assert outcome(session, value="stdout", contains="ERROR")[0] == "holds"
@@ -352,11 +375,22 @@ def test_siblings_may_be_a_pipeline_on_a_system_without_proc(
     assert outcome(Session(list(processes), b"up\n", 130))[0] == verdict
 
 
-def test_a_program_whose_output_is_not_needed_is_interrupted_all_at_once(proc: Path) -> None:
+@pytest.mark.parametrize("command", ["exec -- app", "bench"])
+def test_a_run_that_fails_interrupts_a_whole_workload_at_once(
+    proc: Path, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
     session = Session(describe(proc, (SHELL, APP, LOOP)), b"", 130)
-    with running(session):
-        pass
-    assert (session.interrupted, session.timeouts) == ([1, 2, 3], 0)
+    monkeypatch.setattr(workload, "BenchControl", lambda: Mock(environment={}))
+    monkeypatch.setattr(workload.BenchWorkload, "_is_ready", lambda _: True)
+    steps = step(command, background="load"), step("get k", exit=0), {"stop": "load"}
+    scenario = load_scenario(write_scenario(proc, *steps))
+    execute = Mock(return_value=CommandResult(1, b"", ""))
+    with scripted(session):
+        runner = ScenarioRunner(
+            scenario, execute, ScenarioReporter(), keys={}, cluster="mine", pause=pause
+        )
+        assert runner.run().verdict.value == "no"
+    assert (session.interrupted, session.running) == ([1, 2, 3], [])
 
 
 @pytest.mark.parametrize(

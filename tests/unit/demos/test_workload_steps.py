@@ -195,3 +195,21 @@ def test_an_interval_of_bench_meets_a_limit_on_waiting_and_keeps_its_null() -> N
 
 def test_a_count_that_was_extracted_as_text_is_compared_as_it_is() -> None:
     assert verdicts(step("bench", check=equals(lost=0)), lost=0, unchecked="1,200") == set()
+
+
+@pytest.mark.parametrize(
+    ("fields", "problem"),
+    [({"check": equals(errors=0)}, "cannot evaluate"), ({"let": {"n": "ops"}}, "cannot set")],
+)
+def test_a_bench_without_a_summary_is_inconclusive(fields: dict[str, Any], problem: str) -> None:
+    observation = Observation(["bench"], CommandResult(0, b"", ""), None)
+    attempt = check_step(4, msgspec.convert(STOP | fields, Step), observation, Variables(), "")
+    last = attempt.results[-1]
+    assert (last.step, last.verdict.value, last.found) == (4, "undecided", None)
+    assert last.claim and problem in last.problem
+
+
+def test_a_field_is_extracted_from_output_that_is_not_utf_8() -> None:
+    fields = STOP | {"extract": {"n": r"(\d+)"}, "check": equals(n=7)}
+    observation = Observation(["exec"], CommandResult(0, b"\xff 7", ""), {})
+    assert check_step(1, msgspec.convert(fields, Step), observation, Variables(), "").passed
