@@ -391,6 +391,7 @@ def test_a_run_that_fails_interrupts_a_whole_workload_at_once(
         )
         assert runner.run().verdict.value == "no"
     assert (session.interrupted, session.running) == ([1, 2, 3], [])
+    assert session.timeouts == (command == "bench")  # Only `bench` may first exit unprompted.
 
 
 @pytest.mark.parametrize(
