@@ -81,7 +81,8 @@ class Traces:
             is_affected = bool(edited and edited & modules)
             if edited is None or is_affected or (edited and signs[files[test]]):
                 is_slow = item.get_closest_marker("slow") is not None
-                ranks[test] = (is_slow - signs[files[test]] - is_affected, edited is not None)
+                is_unrelated = not (is_affected or signs[files[test]])
+                ranks[test] = (is_unrelated, is_slow, edited is not None, -signs[files[test]])
         return sorted(ranks, key=ranks.get)
 
     def trace(self, tests: list[str], seconds: float) -> None:
