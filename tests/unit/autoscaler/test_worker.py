@@ -46,6 +46,11 @@ def test_a_failed_scale_out_claims_the_node_only_if_it_may_still_join(
     assert (state.added, state.blocked) == (added, ("a test",))
 
 
+def test_the_saved_state_has_the_text_of_each_blocker(engine: Mock) -> None:
+    Worker(engine)._save_decision(Decision(STAY, 0.9, "busy", (Blocker("CPU", "91%"),)))
+    assert read_state(engine.directory).blocked == ("CPU (91%)",)
+
+
 def test_a_blocked_decision_is_logged_again_only_after_its_causes_change(engine: Mock) -> None:
     worker, nodes = Worker(engine), Mock(names=CONFIG.names)
     cpu = [(Blocker("CPU", usage),) for usage in ("91%", "97%", "93%")]

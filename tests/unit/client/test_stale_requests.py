@@ -5,13 +5,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from kvctl.client.client import set_allow_stale, stale_reads_default
-from kvctl.client.operations import GET, Support
+from kvctl.client.async_client import AsyncClient
+from kvctl.client.client import Client, set_allow_stale, stale_reads_default
+from kvctl.client.operations import GET, Support, reject_allow_stale
+from kvctl.client.results import GetResult
 from kvctl.client.stale_reads import describe_staleness
 from kvctl.client.zmq_transport import system_environment
 from kvctl_node.config import QuorumMode
@@ -77,6 +80,37 @@ def test_the_option_is_suggested_after_the_nodes_own_hint(
     with pytest.raises(UnavailableError) as caught:
         cluster.client().get("k")
     assert caught.value.hint.startswith(f"{start} `allow_stale=True` to accept")
+
+
+def test_the_option_is_not_suggested_if_no_replica_has_a_value(cluster: ScriptedCluster) -> None:
+    cluster.reject(FailureKind.UNAVAILABLE, hint="wait")
+    with pytest.raises(UnavailableError) as caught:
+        cluster.client().get("k")
+    assert caught.value.hint == "wait"
+
+
+def test_the_constructor_of_either_client_takes_the_option(cluster: ScriptedCluster) -> None:
+    async def read() -> GetResult:
+        async with AsyncClient(cluster.config(), cluster.keys_dir, allow_stale=True) as client:
+            return await client.get("k")
+
+    lose_quorum(cluster)
+    assert asyncio.run(read()).possibly_stale
+    with pytest.raises(InvalidRequestError, match="allow_stale"):
+        Client(cluster.config(), cluster.keys_dir, allow_stale="false")
+    with pytest.raises(InvalidRequestError, match="allow_stale"):
+        reject_allow_stale(0)
+
+
+@pytest.mark.slow
+def test_a_finished_stale_read_leaves_nothing_in_flight(cluster: ScriptedCluster) -> None:
+    lose_quorum(cluster, silent=("n2",))
+    client = cluster.client(timeout_s=20)
+    with client.batch() as batch:
+        read = batch.get("absent", allow_stale=True)
+    assert read.started_at < read.finished_at < read.deadline
+    assert not client._loop.stale_reader.active
+    assert not any(pending.key == b"absent" for pending in client._loop._in_flight.values())
 
 
 def test_a_temporary_default_is_validated_and_restored(cluster: ScriptedCluster) -> None:

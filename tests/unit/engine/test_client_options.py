@@ -10,6 +10,10 @@ import pytest
 import kvctl
 from kvctl.client.async_client import simulated_connect_async
 from kvctl.client.client import set_allow_stale, simulated_connect
+from kvctl.cluster.engine import BuiltinEngine
+from kvctl.engine.base import EngineOptions
+from kvctl.gateway.redis import server
+from kvctl.gateway.settings import GatewaySettings
 from tests.cli.stopped_cluster import make_cluster
 
 OPTIONS = {"timeout_s": 7, "dc": "b", "level": "each", "allow_stale": True}
@@ -54,6 +58,27 @@ def test_the_options_reach_a_simulated_client(is_async: bool) -> None:
         client = (kvctl.connect_async if is_async else kvctl.connect)(remember=3, **OPTIONS)
     constructor.assert_called_once_with(**OPTIONS)
     client.remember.assert_called_once_with(3)
+
+
+def test_kvctls_own_clients_never_read_stale_values(home: Path) -> None:
+    engine = BuiltinEngine(EngineOptions("shop", home=home))
+    constructor = Mock()
+    with simulated_connect.holding(constructor), simulated_connect_async.holding(constructor):
+        engine.connect(timeout_s=1)
+        engine.connect_async(timeout_s=1)
+    assert [call.kwargs["allow_stale"] for call in constructor.call_args_list] == [False, False]
+
+
+@pytest.mark.parametrize(("setting", "option"), [(True, True), (False, None)])
+def test_the_redis_gateway_follows_the_cluster_unless_it_allows_stale_reads(
+    monkeypatch: pytest.MonkeyPatch, setting: bool, option: bool | None
+) -> None:
+    directory, config = Mock(), Mock()
+    monkeypatch.setattr(server, "ExemptClient", constructor := Mock())
+    server._new_client(directory, config, GatewaySettings(allow_stale=setting))
+    constructor.assert_called_once_with(
+        config, directory.keys, timeout_s=server.OPERATION_TIMEOUT_S, allow_stale=option
+    )
 
 
 @pytest.mark.parametrize("allow_stale", [True, "false"])

@@ -53,8 +53,8 @@ def test_a_peer_that_few_nodes_find_late_makes_only_their_links_late() -> None:
     links = [(link.nodes, link.round_trip_ms) for link in status.late_links]
     assert links == [(("n1", "n2"), 600), (("n1", "n10"), 1200)]
     assert sentences(status) == ["links n1<>n2, n1<>n10 are late: their round trips are up to 1.2s"]
-    one_link = status_with({"n2>n1": (LATE, 1200)})
-    assert sentences(one_link) == ["link n1<>n2 is late: its round trip is 1.2s"]
+    one_link = status_with({"n2>n10": (LATE, 1200)})
+    assert sentences(one_link) == ["link n2<>n10 is late: its round trip is 1.2s"]
 
 
 def test_the_metrics_report_each_measured_node_and_peer() -> None:
