@@ -903,10 +903,10 @@ NAMES: dict[str, dict[str, str]] = {
         "shared_parts": "find_shared_parts",
     },
     "kvctl.dashboard.model.throughput_history": {
-        "Figures": "LoadSummary",
+        "Figures": "LoadBucket",
         "STEP_MS": "kvctl._compat.constants:LOAD_BUCKET_MS",
         "Step": "LoadBucket",
-        "recent_figures": "summarize_recent_load",
+        "recent_figures": "recent_load",
         "steps_of": "bucket_load",
     },
     "kvctl.dashboard.node_queries": {"conflict_of": "to_key_conflict"},

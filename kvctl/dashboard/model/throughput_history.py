@@ -57,23 +57,13 @@ class LoadBucket(NamedTuple):
     ok: float | None = None
     failures: Mapping[str, float] = {}
     """The rate of each kind in `LoadSample.failures`."""
+    p50_ms: float | None = None
     p99_ms: float | None = None
     """The latency of the successful requests, or None if there were none."""
 
     @property
     def failed(self) -> float | None:
         return None if self.ok is None else sum(self.failures.values())
-
-
-class LoadSummary(NamedTuple):
-    """The successful requests of the last `RECENT_MS`, and the total of an entire window."""
-
-    ok_per_s: float | None
-    """None if nothing was reported."""
-    p50_ms: float | None
-    """None if no request succeeded."""
-    p99_ms: float | None
-    total: LoadSample
 
 
 def reported_until_ms(view: ClusterView) -> int:
@@ -154,7 +144,7 @@ def bucket_load(histories: Histories, window: Window, count: int) -> list[LoadBu
 
 
 def _combine(shares: Sequence[tuple[LoadSample, float]], coverage: float) -> LoadBucket:
-    """Return a bucket's load, given each sample and the fraction of the bucket that it covers."""
+    """Return a bucket's load, given how much of it each sample covers, and all of them do."""
     if not coverage:
         return LoadBucket()
     ok, failures = 0.0, defaultdict[str, float](float)
@@ -163,40 +153,36 @@ def _combine(shares: Sequence[tuple[LoadSample, float]], coverage: float) -> Loa
         ok += sample.counts.ok * per_s
         for kind, count in sample.failures.items():
             failures[kind] += count * per_s
-    p99_ms = _p99_ms([sample for sample, _ in shares]) if ok else None
-    return LoadBucket(ok, failures, p99_ms)
+    if not ok:
+        return LoadBucket(ok, failures)
+    return LoadBucket(ok, failures, *_p50_and_p99_ms([sample for sample, _ in shares]))
 
 
-def _p99_ms(samples: Sequence[LoadSample]) -> float | None:
-    measured = [sample.p99_ms for sample in samples if sample.p99_ms is not None]
-    return max(measured) if measured else _latency_ms(samples, 0.99)
-
-
-def _latency_ms(samples: Sequence[LoadSample], quantile: float) -> float | None:
+def _p50_and_p99_ms(samples: Sequence[LoadSample]) -> tuple[float | None, float | None]:
+    if measured := [sample.p99_ms for sample in samples if sample.p99_ms is not None]:
+        return None, max(measured)
     histograms = (sample.counts.latency_buckets for sample in samples)
     merged = tuple(map(sum, zip_longest(*histograms, fillvalue=0)))
     # An estimate has fewer latencies than successes, so the histogram supplies its own total.
-    seconds = RequestCounts(ok=sum(merged), latency_buckets=merged).latency_quantile_s(quantile)
-    return None if seconds is None else seconds * 1000
+    counts = RequestCounts(ok=sum(merged), latency_buckets=merged)
+    p50_s, p99_s = counts.latency_quantile_s(0.5), counts.latency_quantile_s(0.99)
+    return (None, None) if p50_s is None or p99_s is None else (p50_s * 1000, p99_s * 1000)
 
 
-def summarize_recent_load(histories: Histories, window: Window) -> LoadSummary:
-    """Summarize the combined load at the end of `window`, and the failures within it."""
-    recent, visible = Window(window.end_ms, RECENT_MS), list(samples_in(histories, window))
-    latest = [item for item in samples_in(histories, recent) if item.began_ms < window.end_ms]
-    return LoadSummary(
-        _success_rate(latest, recent) if latest else None,
-        _latency_ms(latest, 0.5),
-        _p99_ms(latest),
-        LoadSample.total(Span(window.start_ms, window.end_ms), visible),
-    )
+def recent_load(histories: Histories, window: Window) -> LoadBucket:
+    """Return the combined load in the last `RECENT_MS` of `window`, or since its first sample."""
+    recent = Window(window.end_ms, RECENT_MS)
+    samples = [item for item in samples_in(histories, recent) if item.began_ms < recent.end_ms]
+    first_ms = min((sample.began_ms for sample in samples), default=recent.end_ms)
+    span = Span(max(recent.start_ms, first_ms), recent.end_ms)
+    shares = [
+        (sample, min(sample.at_ms, span.ended_ms) - max(sample.began_ms, span.began_ms))
+        for sample in samples
+    ]
+    return _combine(shares, span.duration_ms)
 
 
-def _success_rate(samples: Sequence[LoadSample], window: Window) -> float:
-    """Return the successes per second, from the first of the samples to the end of `window`."""
-    start_ms = max(window.start_ms, min(sample.began_ms for sample in samples))
-    successes = 0.0
-    for sample in samples:
-        overlap_ms = min(sample.at_ms, window.end_ms) - max(sample.began_ms, start_ms)
-        successes += sample.counts.ok * overlap_ms / sample.duration_ms
-    return successes * 1000 / (window.end_ms - start_ms)
+def total_load(histories: Histories, window: Window) -> LoadSample:
+    """Return the sum of the samples in `window`."""
+    samples = list(samples_in(histories, window))
+    return LoadSample.total(Span(window.start_ms, window.end_ms), samples)

@@ -13,7 +13,8 @@ from kvctl.dashboard.model.throughput_history import (
     Histories,
     LoadBucket,
     bucket_load,
-    summarize_recent_load,
+    recent_load,
+    total_load,
 )
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
@@ -107,11 +108,12 @@ def _trend_peaks(
 def _row(
     context: RenderContext, name: str, symbol: Cell, histories: Histories, trends: tuple[str, str]
 ) -> Row:
-    summary = summarize_recent_load(histories, context.load_window)
+    recent = recent_load(histories, context.load_window)
+    total = total_load(histories, context.load_window)
     rate_trend, latency_trend = trends
     is_offline = name in context.offline
-    prefix = "~" if summary.total.is_estimate else ""
-    rate = None if is_offline else summary.ok_per_s
+    prefix = "~" if total.is_estimate else ""
+    rate = None if is_offline else recent.ok
 
     def failures(count: int, color: str) -> Cell:
         if not any(histories):
@@ -125,10 +127,10 @@ def _row(
             Cell(name, DIM if is_offline else "bold"),
             UNKNOWN if rate is None else Cell(f"{prefix}{rate:.0f}"),
             Cell(rate_trend, symbol.style),
-            failures(summary.total.counts.rejected, BAD),
-            failures(summary.total.counts.unknown, WARN),
-            Cell(_format_latency(summary.p50_ms)),
-            Cell(_format_latency(summary.p99_ms)),
+            failures(total.counts.rejected, BAD),
+            failures(total.counts.unknown, WARN),
+            Cell(_format_latency(recent.p50_ms)),
+            Cell(_format_latency(recent.p99_ms)),
             Cell(latency_trend, symbol.style),
         ),
     )
@@ -193,7 +195,7 @@ class LoadPage(Page):
         subject = f"requests from {name_clients(runs)}" if runs else "the nodes' responses"
         title = f"{subject} in the last {format_span(window.span_ms)}"
         histories = [node.load for node in context.view.nodes.values()]
-        if not runs and summarize_recent_load(histories, window).total.is_estimate:
+        if not runs and total_load(histories, window).is_estimate:
             title += " (~ is an estimate for nodes of an older release)"
         _set_title(chart, title)
 

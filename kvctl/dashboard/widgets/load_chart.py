@@ -26,7 +26,8 @@ from kvctl.dashboard.model.throughput_history import (
     LoadBucket,
     Window,
     bucket_load,
-    summarize_recent_load,
+    recent_load,
+    total_load,
 )
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, INFO, LINE, OK, PARTITIONED, SEPARATOR, WARN
@@ -125,18 +126,18 @@ def _outcome_plots(
     buckets = bucket_load(series.histories, window, width)
     is_filtered = list(map(len, series.scaling)) != list(map(len, series.histories))
     scaling = bucket_load(series.scaling, window, width) if is_filtered else buckets
-    summary = summarize_recent_load(series.histories, window)
+    recent, total = recent_load(series.histories, window), total_load(series.histories, window)
     noun = "requests" if series.is_measured else "responses"
-    prefix = "~" if summary.total.is_estimate else ""
-    rate = "-" if summary.ok_per_s is None else prefix + _format_rate(summary.ok_per_s)
+    prefix = "~" if total.is_estimate else ""
+    rate = "-" if recent.ok is None else prefix + _format_rate(recent.ok)
     steady = _without_bursts([bucket.ok for bucket in scaling], guides)
-    is_lower_bound = series.is_partial and summary.ok_per_s is not None
+    is_lower_bound = series.is_partial and recent.ok is not None
     legend = _legend(f"{rate} ok", OK, "or more" if is_lower_bound else noun)
     ok = [bucket.ok for bucket in buckets]
     plots = [_Plot(ok, _scale_top(steady), [OK] * width, legend, weight=6)]
-    if summary.total.failed or series.is_measured:
-        plots.append(_failure_plot(buckets, summary.total, steady, series.is_measured))
-    p99 = "-" if summary.p99_ms is None else format_latency(summary.p99_ms)
+    if total.failed or series.is_measured:
+        plots.append(_failure_plot(buckets, total, steady, series.is_measured))
+    p99 = "-" if recent.p99_ms is None else format_latency(recent.p99_ms)
     legend = _legend(f"p99 {p99}", INFO, f"of ok {noun}")
     top = axis_top(peak_of(bucket.p99_ms for bucket in scaling))
     p99_ms = [bucket.p99_ms for bucket in buckets]

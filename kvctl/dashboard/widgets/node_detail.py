@@ -11,8 +11,9 @@ from kvctl.dashboard.charts.sparkline import sparkline
 from kvctl.dashboard.model.throughput_history import (
     Window,
     bucket_load,
+    recent_load,
     reported_until_ms,
-    summarize_recent_load,
+    total_load,
 )
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, EMPTY, FULL, WARN
@@ -133,13 +134,13 @@ def _storage_fields(context: RenderContext, node: NodeView) -> list[tuple[str, s
 def _format_operations(context: RenderContext, node: NodeView) -> str:
     """Format the rate and p99 latency of the successful requests, each with a sparkline."""
     window = Window(reported_until_ms(context.view), TREND_SPAN_MS)
-    summary = summarize_recent_load([node.load], window)
+    recent = recent_load([node.load], window)
     buckets = bucket_load([node.load], window, TREND_WIDTH)
     rates = sparkline([bucket.ok for bucket in buckets], TREND_WIDTH)
     latencies = sparkline([bucket.p99_ms for bucket in buckets], TREND_WIDTH)
-    prefix = "~" if summary.total.is_estimate else ""
-    rate = "-" if summary.ok_per_s is None else f"{prefix}{summary.ok_per_s:.0f}/s ok"
-    latency = "-" if summary.p99_ms is None else format_latency(summary.p99_ms)
+    prefix = "~" if total_load([node.load], window).is_estimate else ""
+    rate = "-" if recent.ok is None else f"{prefix}{recent.ok:.0f}/s ok"
+    latency = "-" if recent.p99_ms is None else format_latency(recent.p99_ms)
     return f"{rate} {rates}  p99 {latency} {latencies}"
 
 

@@ -11,11 +11,12 @@ from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.feeds.replay import read_recording
 from kvctl.dashboard.model.throughput_history import (
+    Histories,
     LoadBucket,
-    LoadSummary,
     Window,
     bucket_load,
-    summarize_recent_load,
+    recent_load,
+    total_load,
 )
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
@@ -40,10 +41,9 @@ def buckets(load: ScriptedLoad, seconds: int, count: int = 0) -> list[LoadBucket
     return bucket_load(histories, Window(load.now_ms, 1000 * seconds), count or seconds)
 
 
-def summary(load: ScriptedLoad) -> LoadSummary:
+def charted(load: ScriptedLoad) -> tuple[Histories, Window]:
     context = load.context()
-    histories = [node.load for node in context.view.nodes.values()]
-    return summarize_recent_load(histories, context.load_window)
+    return [node.load for node in context.view.nodes.values()], context.load_window
 
 
 def test_an_outage_has_no_successes_and_no_latency() -> None:
@@ -82,18 +82,19 @@ def test_the_counts_of_a_slow_node_are_spread_over_the_polls_that_it_missed() ->
 def test_the_rate_does_not_dip_while_a_poll_is_in_flight() -> None:
     load = outage()
     del load.observations[-1]
-    assert summary(load).ok_per_s == 300
+    assert recent_load(*charted(load)).ok == 300
 
 
 def test_percentiles_combine_the_histograms_of_the_nodes() -> None:
-    found = summary(ScriptedLoad().run(3, n1=served(90, 2), n2=served(10, 100), n3=REJECTING))
+    load = ScriptedLoad().run(3, n1=served(90, 2), n2=served(10, 100), n3=REJECTING)
+    found = recent_load(*charted(load))
     assert 1.5 < found.p50_ms <= 2 and 70 < found.p99_ms <= 100
 
 
 def test_failures_stay_in_the_window_for_five_minutes() -> None:
     load = ScriptedLoad().run(10, n1=REJECTING).run(285, n1=SERVING)
-    assert summary(load).total.failed == 3000
-    assert summary(load.run(15, n1=SERVING)).total.failed == 0
+    assert total_load(*charted(load)).failed == 3000
+    assert total_load(*charted(load.run(15, n1=SERVING))).failed == 0
     assert load.context().load_window.span_ms == 120_000
 
 
@@ -110,10 +111,11 @@ def test_an_older_node_is_estimated(sampled: list[str], expected: tuple[int, int
     at_ms = BEGAN_MS + 2000
     rows = tuple(replace(put_observation("k", at_ms), outcome=outcome) for outcome in sampled)
     view = view_after(*all_up(), replace(node_response("n1", at_ms), operations=rows, answered=300))
-    found = summarize_recent_load([view.nodes["n1"].load], Window(at_ms, 30_000))
-    counts = found.total.counts
-    assert found.total.is_estimate and (found.ok_per_s, counts.rejected, counts.unknown) == expected
-    assert found.p99_ms == (pytest.approx(3, abs=0.1) if found.ok_per_s else None)
+    histories, window = [view.nodes["n1"].load], Window(at_ms, 30_000)
+    recent, total = recent_load(histories, window), total_load(histories, window)
+    assert total.is_estimate
+    assert (recent.ok, total.counts.rejected, total.counts.unknown) == expected
+    assert recent.p99_ms == (pytest.approx(3, abs=0.1) if recent.ok else None)
 
 
 def test_a_crash_is_marked_but_not_attributed_to_the_operator() -> None:
