@@ -85,8 +85,7 @@ def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[s
     if names := [name for name in lateness.nodes if name not in except_for]:
         longest_ms = max(lateness.nodes[name].round_trip_ms for name in names)
         clauses.append(_describe_state(names, f"late ({format_duration(longest_ms / 1000)})"))
-    links = {link: ms for link, ms in lateness.links.items() if not {*link} & {*except_for}}
-    if links:
+    if links := lateness.links:
         subject = f"{len(links)} links are" if len(links) > 1 else f"{'<>'.join(min(links))} is"
         clauses.append(f"{subject} late ({format_duration(max(links.values()) / 1000)})")
     return clauses
@@ -124,6 +123,8 @@ def _state(view: ClusterView, name: str, condition: Condition) -> str:
     if condition in (Condition.UP, Condition.CUT):
         return "" if node.snapshot.state == "ok" else node.snapshot.state
     is_silent = condition is Condition.SUSPECT and not node.answers
+    if is_silent and name in observed_lateness(view).nodes:
+        return ""  # It misses the polls, but its peers get responses, so it is described as late.
     return "not responding" if is_silent else condition.value
 
 

@@ -8,8 +8,9 @@ a *link* is late. A *node* is late if it reports slow commits, or if both of the
 * More observers find some other node prompt. In a cluster that is slow everywhere, or that has
   only two responding nodes, no node is to blame.
 
-The node itself need not respond, since a stalled commit often makes it miss a poll. An observer
-that reports no pace, such as one of an older release, counts as neither late nor prompt.
+The node itself need not respond, since a stalled commit often makes it miss a poll. For the same
+reason, a link is blamed only if both of its ends respond. An observer that reports no pace, such as
+one of an older release, counts as neither late nor prompt.
 """
 
 from __future__ import annotations
@@ -87,7 +88,8 @@ def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
     }
     stragglers = frozenset(name for name, lag in lags if lag == Lag.STRAGGLER.label)
     catching_up = frozenset(name for name, _ in lags)
-    return Lateness(in_order, _find_late_links(reports, nodes), stragglers, catching_up)
+    links = _find_late_links(reports, snapshots.keys() - nodes.keys())
+    return Lateness(in_order, links, stragglers, catching_up)
 
 
 def _count(by_observer: Mapping[str, PeerSnapshot], pace: Pace) -> int:
@@ -104,12 +106,12 @@ def _late_round_trips_ms(by_observer: Mapping[str, PeerSnapshot]) -> dict[str, i
 
 
 def _find_late_links(
-    reports: Mapping[str, Mapping[str, PeerSnapshot]], late_nodes: Collection[str]
+    reports: Mapping[str, Mapping[str, PeerSnapshot]], healthy_nodes: Collection[str]
 ) -> dict[tuple[str, str], int]:
     links: dict[tuple[str, str], int] = {}
     for name, by_observer in reports.items():
         for observer, round_trip_ms in _late_round_trips_ms(by_observer).items():
-            if name not in late_nodes and observer not in late_nodes:
+            if name in healthy_nodes and observer in healthy_nodes:
                 first, second = sorted((name, observer), key=natural_order)
                 links[first, second] = max(round_trip_ms, links.get((first, second), 0))
     return {

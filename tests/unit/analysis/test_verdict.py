@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.availability import request_model, ring_availability
 from kvctl.analysis.cluster_view.connectivity import node_conditions
-from kvctl.analysis.cluster_view.observation import ClusterObservation
-from kvctl.analysis.cluster_view.snapshot import Condition
+from kvctl.analysis.cluster_view.observation import ClusterObservation, ProcessStatus
 from kvctl.analysis.request_model import AVAILABLE, UNAVAILABLE, RangeHealth
 from kvctl.analysis.verdict import verdict
 from kvctl.engine.status_warnings import StatusWarning
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
+    no_response,
     node_response,
     view_after,
 )
@@ -40,13 +41,32 @@ def test_the_verdict_and_the_ring_account_for_allow_stale() -> None:
     assert all("may be stale" in text for text in texts)
 
 
-def test_a_late_link_to_a_node_that_does_not_respond_is_no_second_problem() -> None:
+def test_a_late_link_is_named() -> None:
     late = {"n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3000}}
     view = view_after(*all_up(), node_response("n1", BEGAN_MS + 2000, peers=late))
     conditions = node_conditions(view)
     assert verdict(view, conditions, {"": (AVAILABLE,)}).texts[-1].startswith("n1<>n2 is late")
-    texts = verdict(view, {**conditions, "n2": Condition.PAUSED}, {"": (AVAILABLE,)}).texts
-    assert set(texts) == {"n2 is paused; all keys are available"}
+
+
+@pytest.mark.parametrize(
+    ("observers", "expected"),
+    [(("n1", "n3", "n4"), "n2 is late (3s)"), (("n1",), "n2 is not responding")],
+)
+def test_a_node_that_misses_polls_is_late_if_most_peers_get_its_responses(
+    observers: tuple[str, ...], expected: str
+) -> None:
+    peers = {
+        "n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3000},
+        "n5": {"reachable": True, "pace": "prompt"},
+    }
+    at_ms = BEGAN_MS + 2000
+    view = view_after(
+        *all_up(),
+        *(node_response(name, at_ms, peers=peers) for name in observers),
+        no_response("n2", at_ms, ProcessStatus.RUNNING),
+    )
+    texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
+    assert set(texts) == {f"{expected}; all keys are available"}
 
 
 def test_the_shortest_verdict_tells_a_total_outage_from_a_partial_one() -> None:

@@ -57,6 +57,13 @@ def test_a_peer_that_few_nodes_find_late_makes_only_their_links_late() -> None:
     assert sentences(one_link) == ["link n2<>n10 is late: its round trip is 1.2s"]
 
 
+def test_a_link_is_not_blamed_while_one_of_its_ends_does_not_respond() -> None:
+    status = status_with({"n1>n2": (TOO_LATE, 3000), "n3>n4": (LATE, 700)})
+    nodes = tuple(node for node in status.nodes if node.id != "n2")
+    lateness = lateness_of(msgspec.structs.replace(status, nodes=nodes), TIMEOUT_MS)
+    assert (lateness.nodes, lateness.links) == ({}, {("n3", "n4"): 700})
+
+
 def test_the_metrics_report_each_measured_node_and_peer() -> None:
     status = status_with({f"{node}>n2": (LATE, 700) for node in NODES})
     metrics = {name: dict(samples) for name, _, _, samples in _metric_families(status)}
