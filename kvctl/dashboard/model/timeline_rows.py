@@ -14,6 +14,7 @@ Each event belongs to exactly one row, and a row has the time of what its senten
 
 from __future__ import annotations
 
+import re
 from bisect import insort_left
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
@@ -50,6 +51,8 @@ from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
+
+_QUEUE_LENGTH = re.compile(r" \(\d+ pending\)$")
 
 
 def folded_rows(
@@ -156,6 +159,13 @@ def _rows_of(
     if group[0].kind == "was_stalled":
         stalls = [event for event in group if event.kind == "was_stalled"]
         return [plain_row(stalls)._replace(events=group)]
+    # Neither a queue's length nor the number of records adds up with the counts of hints.
+    if group[0].kind == "hint_stored":
+        row = plain_row(group)
+        return [row._replace(text=_QUEUE_LENGTH.sub("", row.text))]
+    if group[0].kind == "copies_brought_home":
+        nodes = escape_unprintable(format_names({event.node for event in group}))
+        return [plain_row(group)._replace(text=f"{nodes} finished handoff to the primary replicas")]
     down = [event for event in group if event.kind == "member_down"]
     others = [event for event in group if event.kind != "member_down"]
     return [plain_row(part) for part in (others, down) if part]

@@ -116,7 +116,7 @@ def _row(
     rate = None if is_offline else recent.ok
 
     def failures(count: int, color: str) -> Cell:
-        if not any(histories):
+        if not any(histories) or (is_offline and not count):
             return UNKNOWN
         return Cell(f"{prefix}{count:,}", f"bold {color}" if count else PLAIN)
 
@@ -176,7 +176,7 @@ class LoadPage(Page):
         period = f"in the last {format_span(context.load_window.span_ms)}"
         if (since_ms := context.counted_since_ms) is not None:
             period = f"since {format_time_of_day(since_ms)}"
-        _set_title(self.table, f"as each node saw it (failed attempts {period}, counting retries)")
+        _set_title(self.table, f"inside each node: attempts that reached it {period}, with retries")
         pane = self.query_one("#autoscale", TextPane)
         status = None if view.autoscale is None else view.autoscale.status
         pane.display = status is not None

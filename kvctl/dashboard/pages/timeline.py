@@ -46,7 +46,6 @@ from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN, column_headings, node_color
 from kvctl.dashboard.widgets.key_hints import Key, clickable, link_advice
-from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.engine.operator_events import OPERATOR, OPERATOR_KINDS
@@ -232,18 +231,19 @@ class TimelinePage(Page):
             return [Text(f"counted by the clients: {entry.details}")]
         if event is None:
             return []
-        heading = Text(f"{format_local_time(event.at_ms)} {event.node} {event.kind}", "bold")
+        label, fields = format_local_time(event.at_ms), Text(format_fields(event.fields))
+        if (count := len(self.selected_events)) > 1:  # Its figures would differ from the row's.
+            label = f"1 of this row's {count} events:"
+            fields = Text("press Enter for the time and fields of each event", DIM)
         generation = "" if event.node == OPERATOR else f"generation {event.generation}, "
+        heading = Text(f"{label} {event.node} {event.kind}", "bold")
         heading = Text.assemble(heading, (f"  {generation}event {event.seq}", DIM))
-        if len(group := self.selected_events) > 1:
-            span = format_age(max(0, group[-1].at_ms - group[0].at_ms))
-            heading.append(f"  (1 of {len(group)} in {span})", DIM)
         text = Text.assemble(("CLOCK ", DIM), format_trace_clock(event.clock) or "unknown")
         causes = self._causal_index.direct_causes(event) if own_count(event) else []
         if causes:
             labels = (f"{cause.node} {cause.kind} (event {cause.seq})" for cause in causes)
             text.append("  AFTER ", DIM).append(", ".join(labels))
-        return [heading, text, Text(format_fields(event.fields))]
+        return [heading, text, fields]
 
     def action_fold(self) -> None:
         """Toggle folding, which groups related events and hides routine ones."""

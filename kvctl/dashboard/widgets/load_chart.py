@@ -138,7 +138,8 @@ def _outcome_plots(
     if total.failed or series.is_measured:
         plots.append(_failure_plot(buckets, total, steady, series.is_measured))
     p99 = "-" if recent.p99_ms is None else format_latency(recent.p99_ms)
-    legend = _legend(f"p99 {p99}", INFO, f"of ok {noun}")
+    scope = "ok, end to end" if series.is_measured else "of ok responses"
+    legend = _legend(f"p99 {p99}", INFO, scope)
     top = axis_top(peak_of(bucket.p99_ms for bucket in scaling))
     p99_ms = [bucket.p99_ms for bucket in buckets]
     return [*plots, _Plot(p99_ms, top, [INFO] * width, legend, weight=3, is_latency=True)]

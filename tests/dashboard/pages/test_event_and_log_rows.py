@@ -62,7 +62,8 @@ def test_a_timeline_row_has_the_time_color_and_nodes_of_its_events() -> None:
             [times[4], "n4"],
             [format_local_time(BEGAN_MS + 1499), "n5"],
         ]
-        assert "1 of 2 in 0.5s" in page.query_one("#event").plain
+        details = page.query_one("#event").plain
+        assert details.startswith("1 of this row's 2 events: n4") and "=" not in details
 
         await dashboard.press("f")
         assert [row.cells[2].style for row in page.table.rows[4:]] == [BAD, BAD, DIM, PLAIN]

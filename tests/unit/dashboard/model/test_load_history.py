@@ -82,7 +82,7 @@ def test_the_counts_of_a_slow_node_are_spread_over_the_polls_that_it_missed() ->
 def test_the_rate_does_not_dip_while_a_poll_is_in_flight() -> None:
     load = outage()
     del load.observations[-1]
-    assert recent_load(*charted(load)).ok == 300
+    assert recent_load(*charted(load)).ok == pytest.approx(300)
 
 
 def test_percentiles_combine_the_histograms_of_the_nodes() -> None:

@@ -24,7 +24,7 @@ def test_cause_detection_impact_and_recovery_each_have_a_row_with_their_own_time
     assert rows(two_kills()) == [
         (1, "operator killed n2"),
         (1, "n2 is suspect: closed  (reported by n1,n3)"),
-        (2, "n1,n3 stored 20 hints for n2 (20 pending)"),
+        (2, "n1,n3 stored 20 hints for n2"),
         (5, "n2 is down  (reported by n1,n3)"),
         (10, "operator killed n3"),
         (10, "3,000 attempts failed in 10s: no quorum  (3,000 rejected)"),
@@ -88,12 +88,12 @@ def test_the_row_of_repeated_stalls_absorbs_their_outages_except_the_first_verdi
         (1, "n1 marked n2 suspect"),
         (4, "n1 marked n2 up"),
         (11, "n1 marked n2 suspect"),
-        (11, "n1 stored 2 hints for n2 (1 pending)"),
+        (11, "n1 stored 2 hints for n2"),
         (13, "n2 has a slow disk"),
         (14, "n1 marked n2 up"),
         (21, "n1 marked n2 suspect"),
         (21, "n1 marked n2 down"),
-        (21, "n1 stored 2 hints for n2 (1 pending)"),
+        (21, "n1 stored 2 hints for n2"),
         (24, "n1 marked n2 up"),
         (41, "n1 marked n2 suspect"),
         (44, "n1 marked n2 up"),
@@ -126,6 +126,17 @@ def test_a_replica_has_not_caught_up_if_hints_are_pending_elsewhere_or_lost(kind
     history.add("n3", 1, kind, target="n2", count=4, queued=4)
     history.add("n1", 2, "hint_delivered", target="n2", count=9, queued=0)
     assert rows(history)[-1] == (2, "n1 delivered 9 hints to n2 (0 pending)")
+
+
+def test_the_rows_of_a_handoff_count_only_hints() -> None:
+    history = History()
+    history.add("n1", 1, "hint_stored", target="n2", count=2, writes=5, queued=0)
+    for node in ("n1", "n3"):
+        history.add(node, 2, "copies_brought_home", count=7)
+    assert rows(history) == [
+        (1, "n1 stored 2 hints for n2, covering 5 writes"),
+        (2, "n1,n3 finished handoff to the primary replicas"),
+    ]
 
 
 def test_a_fault_is_described_in_full_and_once_despite_a_restart() -> None:

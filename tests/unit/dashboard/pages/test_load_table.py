@@ -24,7 +24,7 @@ def test_each_node_has_its_own_figures_and_the_total_combines_them() -> None:
         ["total", "105", "1,200", "4", "49.8ms"],
         ["n1", "5", "1,200", "0", "1.0ms"],
         ["n2", "100", "0", "0", "49.8ms"],
-        ["n3", "-", "0", "4", "-"],
+        ["n3", "-", "-", "4", "-"],
     ]
 
 
