@@ -34,7 +34,7 @@ def status_with(reports: dict[str, tuple[Pace, int]]) -> ClusterStatus:
 
 
 def sentences(status: ClusterStatus) -> list[str]:
-    return list(describe_lateness(lateness_of(status, TIMEOUT_MS)))
+    return list(describe_lateness(lateness_of(status, TIMEOUT_MS), len(NODES)))
 
 
 @pytest.mark.parametrize(("third", "pace"), [(LATE, "late"), (TOO_LATE, "too late")])
