@@ -14,8 +14,8 @@ request was never sent.
 
 A node is *silent* after a timeout or a reset, and is then used only as a last resort. Handshakes
 and topology requests can succeed on a link that drops reads and writes, so only a timely response
-to a data request or a probe ends that state. Requests from before that response may still time out,
-but do not start the state again, or routing would flap after a fault has ended.
+to a data request or a health check ends that state. Requests from before that response may still
+time out, but do not start the state again, or routing would flap after a fault has ended.
 
 A node is *stopping* once it has said so in a rejection. It gets no more requests, but the channel
 stays open for the responses that it still owes.
@@ -84,7 +84,7 @@ class Connection:
         """Time of the last response that ended a silence."""
         self.is_stopping = False
         """True from the node's report that it is stopping until the channel closes."""
-        self.probed_at = 0.0
+        self.checked_at = 0.0
         self.failure = ""
         """Human-readable reason why the connection is broken."""
         self.open_error: OpenFilesError | None = None

@@ -1,4 +1,4 @@
-"""The slow nodes that new requests bypass, and the keys that must not change their node.
+"""Detours of new requests around slow nodes, and the keys that must not change their node.
 
 `slow_nodes` decides which nodes are slow. A detour only replaces one replica of a key with another
 in the same data center, and never applies to scans or linearizable keys.
@@ -34,7 +34,7 @@ class Detours:
         """
 
     def update(self, slow_nodes: Collection[str], in_flight: Collection[Pending]) -> None:
-        """Bypass these nodes from now on, and unpin the keys that have no write in flight."""
+        """Avoid these nodes from now on, and unpin the keys that have no write in flight."""
         self._slow_nodes = slow_nodes
         if not (slow_nodes or self.is_active):
             return
@@ -63,9 +63,9 @@ class Detours:
                     for replica in replicas:
                         if replica.name == earlier.node:
                             return (replica,)
-        return tuple(dict.fromkeys(self._bypass(replica, replicas) for replica in replicas))
+        return tuple(dict.fromkeys(self._detour(replica, replicas) for replica in replicas))
 
-    def _bypass(self, replica: Connection, replicas: Sequence[Connection]) -> Connection:
+    def _detour(self, replica: Connection, replicas: Sequence[Connection]) -> Connection:
         """Return the substitute for a slow replica, or the replica itself if it needs none."""
         if replica.name in self._slow_nodes:
             dc = self._node_dcs.get(replica.name)

@@ -175,7 +175,7 @@ class Dispatcher:
                 continue
             if failure == RESET and pending.via is not None and not pending.is_data_request:
                 # Faults on client links reset only data requests, so another request, perhaps a
-                # probe, caused the reset. This one is retried once the node can be reconnected.
+                # health check, caused the reset. This one is retried once the node is reconnected.
                 pending.node, pending.retry_at = None, now + 2 * RECONNECT_AFTER_S
                 continue
             if pending.request.id not in unsent_ids:

@@ -95,7 +95,7 @@ class ReplyHandler(Dispatcher):
                 self._reads.on_response(pending, len(reply.content))
             # If an abandoned attempt of an overwrite succeeds, its retry must end first (see
             # `dispatch`).
-            if connection.name not in pending.late or not pending.overwrites:
+            if connection.name not in pending.abandoned_nodes or not pending.overwrites:
                 self._finish(pending, now)
         elif type(reply) is not Failed:
             self._on_connection_lost(connection, "sent a response of the wrong type", now)
@@ -201,8 +201,8 @@ def _proves_responsive(connection: Connection, pending: Pending, reply: ClientRe
     if type(pending) is PendingRead:
         return False
     if type(reply) is Failed:
-        # Only a probe is meant to arrive after its deadline.
+        # Only a health check is meant to arrive after its deadline.
         was_delayed = reply.cause == FailureCause.DEADLINE_EXCEEDED and bool(pending.key)
         if was_delayed or reply.redirect:
             return False
-    return pending.is_data_request and connection.name not in pending.late
+    return pending.is_data_request and connection.name not in pending.abandoned_nodes

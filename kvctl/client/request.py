@@ -137,7 +137,7 @@ class Pending(msgspec.Struct, eq=False):
     """The batch's bookkeeping callback. It runs before `on_done`, at the end of a turn."""
     retry_at: float = 0.0
     """Earliest time for the next attempt."""
-    late: tuple[str, ...] = ()
+    abandoned_nodes: tuple[str, ...] = ()
     """Nodes that may still respond to an abandoned attempt."""
     ttl_ms: int | None = None
     """For a put with a TTL, the time from the request's start to its expiry."""
@@ -458,13 +458,13 @@ class PendingGet(Pending):
         return result
 
 
-class PendingProbe(Pending):
+class PendingHealthCheck(Pending):
     """A health check of a silent node, for which a rejection is the expected response."""
 
     answer: ClassVar[tuple[type[ClientReply], ...]] = (Failed,)
 
 
-class PendingRead(PendingProbe):
+class PendingRead(PendingHealthCheck):
     """A read that the client sends to one node for its own purposes. Any response completes it."""
 
     answer = (GetDone, Failed)

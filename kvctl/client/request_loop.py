@@ -30,7 +30,7 @@ from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import concurrent_use_error
 from kvctl.client.hedging import ReadHedger
 from kvctl.client.outcome import abandon_request, lost_response_error
-from kvctl.client.request import Pending, PendingProbe
+from kvctl.client.request import Pending, PendingHealthCheck
 from kvctl.client.routing import CONGESTION_MIN_REQUESTS
 from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.stale_reads import StaleReader
@@ -88,7 +88,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             pending.follow_clock(self.clock)
         request_id = pending.request.id
         self._in_flight[request_id] = pending
-        if self.remembered is not None and type(pending) is not PendingProbe:
+        if self.remembered is not None and type(pending) is not PendingHealthCheck:
             self.remembered.append(pending)
         if self._fences.by_request and self._fences.hold(pending):
             return

@@ -9,7 +9,7 @@ The client judges each node in five ways, and several can apply at once:
 
     STATE      BEGINS WHEN                  EFFECT                       ENDS WHEN
     silent     a request times out, or is   It is the last resort for    it answers a data request
-               reset (`connection`)         every request.               or probe in time, without
+               reset (`connection`)         every request.               or check in time, without
                                                                          a redirect, or it may have
                                                                          restarted
     stopping   it says so in a rejection    It gets no requests. Its     its channel closes
@@ -26,9 +26,9 @@ The client judges each node in five ways, and several can apply at once:
 
 Only the first two make a connection unhealthy, and only they move a linearizable key.
 
-A node that knows itself to be slow can also *redirect* a request (see the node's `redirects`). That
-moves only the one request, whatever its key. The request returns to that node only if all others
-have failed or are silent, and then forbids another redirect.
+A node can also *redirect* a request that a late disk or peer would delay (see its `redirects`).
+That moves only the one request, whatever its key. The request returns to that node only if all
+others have failed or are silent, and then forbids another redirect.
 
 A node that is paused, or busy with a flush, accumulates requests until it holds nearly all of them.
 Even so, congestion does not move overwrites: two overwrites of a key through one node leave one
@@ -118,7 +118,7 @@ class Router:
         """Called with the client's data center and another one, on the first failover to it."""
         self._failover_dcs: set[str] = set()
         self.to_connect: dict[Connection, None] = {}
-        """Unconnected replicas that requests had to bypass, and that the loop should connect to.
+        """Unconnected replicas that requests had to skip, and that the loop should connect to.
         Unlike a set, a dictionary has a reproducible order.
         """
 

@@ -1,6 +1,6 @@
 """Detection of a node that keeps requests waiting while the other nodes respond promptly.
 
-A late response alone proves little. The whole machine may be slow, or the request may be waiting
+One long wait alone proves little. The whole machine may be slow, or the request may be waiting
 for a replica that every coordinator would need. The detector therefore runs a *comparison*: it
 sends the same health check to the suspect and to other replicas of the check's key. A health check
 is a quorum read of an absent key, so only a node that can coordinate passes it.
@@ -15,8 +15,8 @@ canceled, times out or is rejected is no such progress: it starts a comparison a
 and counts as unanswered. Otherwise, an impatient caller would never give the detector time.
 
 The suspect gets checks in several of its replica sets, and needs to pass only one. During a network
-partition, every node can lose the quorum for some of its keys. Bypassing such a node would not
-help, and would move keys across the partition, which leaves siblings.
+partition, every node can lose the quorum for some of its keys. A detour around such a node would
+not help, and would move keys across the partition, which leaves siblings.
 
 Comparisons continue while a node is slow, and the first check that it passes in time ends that
 state. So does a lack of evidence for `VERDICT_LIFETIME_S`, as when the other nodes become slow too.
@@ -59,7 +59,7 @@ are far longer than a healthy read, yet give a verdict by about the time that a 
 """
 SLOW_FACTOR = 3
 """The suspect also gets this multiple of the time that the fastest peer took, so that on a busy
-machine a node is not bypassed for being slightly slower than its peers.
+machine a node gets no detour for being slightly slower than its peers.
 """
 PEERS_MAX = 2
 """The peers in a comparison. One prompt peer suffices, and a second allows for a slow first one."""
@@ -72,7 +72,7 @@ stays outpaced for twice as long, which covers the pause and the next comparison
 """
 BACKOFF_MIN_S, BACKOFF_MAX_S = 0.025, 2.0
 """The range of the pause after any other comparison. It starts below one sweep, because the peers
-may have been late only once, and doubles so that checks add little load to a slow cluster.
+may have been slow only once, and doubles so that checks add little load to a slow cluster.
 """
 VERDICT_LIFETIME_S = 2.0
 """How long a node stays slow without new evidence. This spans several comparisons, so that an

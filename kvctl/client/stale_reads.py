@@ -36,7 +36,7 @@ from kvctl_node.protocol.client_messages import ClientGet, GetDone, RepairMode
 
 LEAD_SHARE = 0.2
 """The fraction of a get's timeout that is left when the primaries are asked, at the latest."""
-STRAGGLER_WAIT_S = 0.25
+REMAINING_WAIT_S = 0.25
 """How long a failed get waits for the remaining primaries once one of them has responded."""
 
 _NO_VALUE = "; a stale read found no value on a reachable primary replica"
@@ -68,7 +68,7 @@ class _StaleRead(msgspec.Struct):
         responded_at = min(
             (read.finished_at for read in reads if isinstance(read.reply, GetDone)), default=inf
         )
-        return all(read.done for read in reads) or now >= responded_at + STRAGGLER_WAIT_S
+        return all(read.done for read in reads) or now >= responded_at + REMAINING_WAIT_S
 
 
 class StaleReadLoop(Protocol):

@@ -107,8 +107,8 @@ class TimeoutHandler(Dispatcher):
             pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
             return
         if pending.is_update:  # Only this node's response can still decide the outcome.
-            if connection.name not in pending.late:
-                pending.late = (*pending.late, connection.name)
+            if connection.name not in pending.abandoned_nodes:
+                pending.abandoned_nodes = (*pending.abandoned_nodes, connection.name)
                 connection.on_timeout(pending.started_at)
             return
         connection.on_timeout(pending.started_at)
@@ -119,7 +119,7 @@ class TimeoutHandler(Dispatcher):
         # With no other node, a put is retried on the same one, since its last attempt has expired.
         pending.abandon_attempt()
         connection.add_backlog(pending)
-        pending.late = (*pending.late, connection.name)
+        pending.abandoned_nodes = (*pending.abandoned_nodes, connection.name)
         if other is not None:
             pending.avoided = (*pending.avoided, connection.name)
         self._assign(pending, now)

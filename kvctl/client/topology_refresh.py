@@ -1,7 +1,7 @@
 """Topology refreshes, reconnection and health checks for a long-lived client.
 
 A current topology lets requests go directly to a replica of their key. The refresher also
-reconnects to nodes that have come back, and probes those that stopped responding. All of this is an
+reconnects to nodes that have come back, and checks those that stopped responding. All of this is an
 optimization, because a client without a topology can send requests to any node.
 
 An idle client does not refresh, so every node that it knows may have been replaced by the time of
@@ -17,7 +17,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from kvctl.client.connection import ConnectionState
-from kvctl.client.request import Driver, Pending, PendingProbe
+from kvctl.client.request import Driver, Pending, PendingHealthCheck
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
 from kvctl.client.topology import decode_topology
 from kvctl_node.config import NodeSpec
@@ -30,7 +30,7 @@ TOPOLOGY_REFRESH_S = 2.0
 STALE_AFTER_S = 2 * TOPOLOGY_REFRESH_S
 """Only an idle client goes this long without a refresh."""
 REFRESH_AFTER_FAILURE_S = 0.25
-PROBE_INTERVAL_S = 1.0
+CHECK_INTERVAL_S = 1.0
 """Interval between health checks of an unresponsive node."""
 
 
@@ -103,34 +103,34 @@ class TopologyRefresher:
             self._set_nodes(endpoints, {spec.name: spec.dc for spec in seeds}, now)
 
     def on_sweep(self, now: float) -> None:
-        """Reconnect broken connections, probe silent nodes, and refresh the topology if due."""
+        """Reconnect broken connections, check silent nodes, and refresh the topology if due."""
         if self._last_request is None:
             return
         for connection in self._loop.router.connections.values():
             if connection.state is ConnectionState.BROKEN:
                 if now - connection.changed_at >= RECONNECT_AFTER_S:
                     connection.open(now)
-            elif connection.silent and now - connection.probed_at >= PROBE_INTERVAL_S:
-                connection.probed_at = now
-                self._probe(connection.name, now)
+            elif connection.silent and now - connection.checked_at >= CHECK_INTERVAL_S:
+                connection.checked_at = now
+                self._check_health(connection.name, now)
         if now >= self._refresh_due_at and self._last_request.done:
             self._request_topology(now)
 
     def _request_topology(self, now: float) -> None:
         self._refresh_due_at = now + TOPOLOGY_REFRESH_S
-        ends = now + PROBE_INTERVAL_S
+        ends = now + CHECK_INTERVAL_S
         request = ClientDescribe(self._loop.next_id())
         self._last_request = Pending(
             self._loop, request, b"", now, ends, attempt_ends=ends, on_done=self.apply_description
         )
         self._loop.submit(self._last_request)
 
-    def _probe(self, node: str, now: float) -> None:
+    def _check_health(self, node: str, now: float) -> None:
         """Send an expired read, which takes the path of data requests but is rejected at once."""
-        ends = now + PROBE_INTERVAL_S
+        ends = now + CHECK_INTERVAL_S
         request = ClientGet(self._loop.next_id(), key=b"", deadline_ms=0, may_redirect=True)
         self._loop.submit(
-            PendingProbe(self._loop, request, b"", now, ends, attempt_ends=ends, via=node)
+            PendingHealthCheck(self._loop, request, b"", now, ends, attempt_ends=ends, via=node)
         )
 
     def apply_description(self, pending: Pending) -> None:

@@ -33,7 +33,7 @@ class UnknownAttempt:
         self.request_id = pending.request.client, pending.request.sequence
         """The ID that the write's version has as `Sibling.request`."""
         self.receivers = set(filter(None, (pending.node, pending.unanswered_by, *pending.avoided)))
-        self.rejected_by = set(pending.avoided) - {pending.unanswered_by, *pending.late}
+        self.rejected_by = set(pending.avoided) - {pending.unanswered_by, *pending.abandoned_nodes}
         """The receivers that have replied that they did not store the write."""
         self.was_read = False
         """Whether any read has returned the write."""

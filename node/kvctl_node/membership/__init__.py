@@ -1,10 +1,10 @@
-"""Cluster membership: gossip, health checks and failure detection.
+"""Cluster membership: gossip, probes and failure detection.
 
     identity               this node's identity across restarts, wipes and restored backups
     disk_assessment        whether a starting node can trust its disk
       rebuild_reason       the reasons why a disk must be rebuilt
     service                gossip rounds and the five message handlers; ties the modules together
-      peer_health_check    direct health checks: which peers respond to probes, and how promptly
+      peer_health_check    direct probes: which peers respond, and how promptly
         pace               prompt, late or too late, from the round trips of the probes
         catch_up           whether a node that peers have bypassed has the writes that it missed
       gossip               all members' records, spread by pairwise digest exchange

@@ -73,8 +73,7 @@ class _Redirectable(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """
 
     may_redirect: bool = False
-    """Whether a slow node may reject the request with `redirect`, so that the client tries another.
-    Nodes up to release 0.17.0 ignore this field."""
+    """Whether a node may reject the request with `redirect` instead of delaying it."""
 
 
 class ClientPut(_Redirectable, array_like=True, frozen=True, gc=False, tag=1):
@@ -406,8 +405,8 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     has_value: bool = False
     """True if a get missed its quorum on a primary replica that has a live value for the key."""
     redirect: bool = False
-    """True if the node is slow, and did not execute a request that has `may_redirect`. Send it to
-    another node, or to this one without that flag."""
+    """True if the node did not execute a request that has `may_redirect`, to avoid a delay. Send
+    it to another node, or to this one without that flag."""
 
 
 class FailureCause(IntEnum):

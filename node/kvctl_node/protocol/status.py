@@ -105,10 +105,10 @@ class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     heard_ms: int | None = None
     """Time since the last message from the peer, or None if none has been received."""
     unanswered_ms: int | None = None
-    """Time since the oldest health check that the peer has not answered, or None."""
+    """Time since the oldest probe that the peer has not answered, or None."""
     round_trip_ms: int | None = None
-    """The typical round trip of the latest health checks, or the duration of the peer's commits if
-    that is longer. None if it is unknown."""
+    """The typical round trip of the latest probes, or the duration of the peer's commits if that is
+    longer. None if it is unknown."""
     pace: str = ""
     """`prompt`, `late` (two round trips may exceed the replica timeout), `too late` (one may), or
     "" if the peer is unreachable or the node's release does not measure it."""

@@ -121,7 +121,7 @@ def test_steady_load_barely_notices_a_stalled_node(app, fault):
     assert all(get.error is None and latency_s(get) < 0.5 for get in gets)
 
 
-def test_isolated_node_is_bypassed_until_it_can_coordinate_again(app):
+def test_isolated_node_gets_a_detour_until_it_can_coordinate_again(app):
     app.cluster.isolate(["n2"])
     app.stall_put_on("n2")
     app.run_for(5)  # By now, n2 rejects every request at once.
@@ -134,10 +134,10 @@ def test_isolated_node_is_bypassed_until_it_can_coordinate_again(app):
     assert app.first_choice(app.key_on("n2")) == "n2"
 
 
-def test_silent_node_waits_for_its_probe_even_if_it_is_no_longer_slow(app):
+def test_silent_node_waits_for_its_health_check_even_if_it_is_no_longer_slow(app):
     app.drop_replies("n2")
     app.stall_put_on("n2").wait()
-    app.run_for(0.1)  # The first probe is lost too.
+    app.run_for(0.1)  # The first health check is lost too.
     app.driver.links.faults.clear()
     app.run_for(RECOVERY_S)
     assert not app.client._loop.router.detours.is_active
@@ -412,7 +412,7 @@ def test_read_is_not_hedged_to_a_silent_node(app):
     for name, connection in app.client._loop.router.connections.items():
         if name != first:
             connection.mark_silent()
-            connection.probed_at = app.cluster.time_s
+            connection.checked_at = app.cluster.time_s
     app.run_for(0.2)
     assert not get.done and app.readers_of("k") == [first]
 

@@ -69,7 +69,7 @@ PARTITIONS = 64
 NAMES = ["n1", "n2", "n3"]
 
 
-def is_probe(request: ClientRequest) -> bool:
+def is_health_check(request: ClientRequest) -> bool:
     return isinstance(request, ClientGet) and not request.key
 
 
@@ -100,7 +100,7 @@ class SharedStore:
         """Return the response of a healthy cluster."""
         if isinstance(request, ClientPut):
             return self.put(node, request)
-        if is_probe(request):
+        if is_health_check(request):
             return Failed(request.id, FailureKind.UNAVAILABLE, "expired")
         if isinstance(request, ClientGet):
             stored = self.objects.get(request.key)
@@ -187,12 +187,12 @@ class ScriptedNode:
 
     @property
     def requests(self) -> list[ClientRequest]:
-        """Every request received, in order, except for topology queries and probes."""
+        """Every request received, in order, except for topology queries and health checks."""
         flat = [request for frame in list(self.frames) for request in frame]
         return [
             request
             for request in flat
-            if not (isinstance(request, ClientDescribe) or is_probe(request))
+            if not (isinstance(request, ClientDescribe) or is_health_check(request))
         ]
 
     def start(self, secret: str | None = None) -> None:

@@ -31,7 +31,7 @@ def break_first_replica(cluster, client, fault):
 
 
 @pytest.mark.parametrize("fault", [Silence, Reset])
-def test_the_node_is_avoided_until_it_answers_a_probe(cluster, fault) -> None:
+def test_the_node_is_avoided_until_it_answers_a_health_check(cluster, fault) -> None:
     client = cluster.client()
     first = break_first_replica(cluster, client, fault)
     client.describe(via=first.name)

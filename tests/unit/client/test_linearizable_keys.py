@@ -37,7 +37,7 @@ def patient_handshakes(monkeypatch):
     """Keep a slow handshake on a busy machine from moving a request to another node."""
     for module in ("routing", "timeouts"):
         monkeypatch.setattr(f"kvctl.client.{module}.CONNECT_TIMEOUT_S", DEADLINE_S)
-    monkeypatch.setattr("kvctl.client.topology_refresh.PROBE_INTERVAL_S", DEADLINE_S)
+    monkeypatch.setattr("kvctl.client.topology_refresh.CHECK_INTERVAL_S", DEADLINE_S)
 
 
 def misrouted(cluster):

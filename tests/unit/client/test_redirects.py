@@ -65,14 +65,16 @@ def rejection(**fields: object) -> Failed:
         ({}, rejection(), True),
         ({}, rejection(redirect=True), False),
         ({}, rejection(cause=FailureCause.DEADLINE_EXCEEDED), False),
-        ({"key": b""}, rejection(cause=FailureCause.DEADLINE_EXCEEDED), True),  # a probe
+        ({"key": b""}, rejection(cause=FailureCause.DEADLINE_EXCEEDED), True),  # a health check
         ({"key": b""}, rejection(redirect=True), False),
         ({"is_data_request": False}, rejection(), False),
-        ({"late": ("n1",)}, rejection(), False),
+        ({"abandoned_nodes": ("n1",)}, rejection(), False),
     ],
 )
 def test_only_a_timely_response_to_a_data_request_ends_a_nodes_silence(
     request_fields: dict[str, object], reply: ClientReply, proves: bool
 ) -> None:
-    pending = SimpleNamespace(**{"key": b"k", "is_data_request": True, "late": ()} | request_fields)
+    pending = SimpleNamespace(
+        **{"key": b"k", "is_data_request": True, "abandoned_nodes": ()} | request_fields
+    )
     assert _proves_responsive(SimpleNamespace(name="n1"), pending, reply) == proves

@@ -164,7 +164,7 @@ def test_timed_out_requests_are_removed_from_the_in_flight_count(cluster: Script
             batch.put(f"k{number}", b"v")
     assert batch.failed == 200
     client.loop.catch_up()
-    remaining = client.loop._in_flight.values()  # health probes and topology requests
+    remaining = client.loop._in_flight.values()  # health checks and topology requests
     assert not any(pending.writes for pending in remaining)
     connections = client.loop.router.connections.values()
     assert sum(connection.outstanding for connection in connections) == len(remaining)
