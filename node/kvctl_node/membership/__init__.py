@@ -7,6 +7,7 @@
       peer_health_check    direct probes: which peers respond, and how promptly
         pace               prompt, late or too late, from the round trips of the probes
         catch_up           whether a node that peers have bypassed has the writes that it missed
+      disk_probe           test commits, which show that a slow disk has recovered
       gossip               all members' records, spread by pairwise digest exchange
         member             one record: generation, heartbeat, versioned state and suspicions
         digest             a summary of the known records, at 20 bytes per member

@@ -122,7 +122,10 @@ class ClusterClock:
         half_trip_ms = round(round_trip_s * 500)
         offset_ms = ack.wall_ms - (self.wall_ms - half_trip_ms)
         expected_ms = self._offsets_ms.get(peer, self.correction_ms)
-        self._offsets_ms[peer] = self._estimate(offset_ms, half_trip_ms, expected_ms)
+        estimate_ms = self._estimate(offset_ms, half_trip_ms, expected_ms)
+        if self._is_agreed and self._offsets_ms.get(peer) == estimate_ms:
+            return round_trip_s  # The correction would not change, and costs a sort of all offsets.
+        self._offsets_ms[peer] = estimate_ms
         if not self._is_agreed and ack.agreed_correction_ms is not None:
             self._is_agreed = True
             agreed_ms = offset_ms + ack.agreed_correction_ms

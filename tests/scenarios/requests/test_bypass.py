@@ -7,6 +7,7 @@ from itertools import count, islice
 import pytest
 from msgspec.structs import replace
 
+from kvctl import ScanGaps
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from kvctl_node.protocol.peer_messages import Lag, PingAck
 from tests.scenarios.repair.test_restore_and_second_event import join
@@ -212,3 +213,47 @@ def test_new_node_does_not_stream_only_from_a_replica_that_is_catching_up():
     set_links(cluster, {}, 3)
     join(cluster, "n6")
     assert all(cluster.client.get(key, via="n6").found for key in keys)
+
+
+def test_scan_of_one_replica_succeeds_on_a_straggler():
+    cluster = LateCluster(4)
+    key = cluster.key_on("n1")
+    cluster.client.put(key, "v", w=3)
+    cluster.slow_down("link", TOO_LATE_S, "n1")
+    gaps = ScanGaps()
+    assert [result.key for result in cluster.client.scan(via="n1", r=1, gaps=gaps)] == [key]
+    assert gaps.ranges.isdisjoint(cluster.ring.partitions_of("n1"))
+
+
+def test_snapshots_tell_a_straggler_from_a_peer_that_is_catching_up():
+    cluster, _ = bypassed_write()
+    cluster.slow_down("link", TOO_LATE_S, "n1")
+    peers = cluster.node("n3").snapshot(cluster.now).peers
+    assert [peers[name].lag for name in ("n1", "n2", "n4")] == ["straggler", "catching up", ""]
+
+
+def test_read_that_bypasses_survives_the_rejection_of_a_primary():
+    cluster = LateCluster()
+    key = cluster.key_on(*names(3))
+    cluster.slow_down("link", TOO_LATE_S, "n1")
+    cluster.client.put(key, "v", w=3)
+    cluster.node("n2").parts.authority.mark_unverified(key)
+    assert cluster.client.get(key, via="n3").value == b"v"
+
+
+def test_local_read_asks_the_straggler_of_its_own_data_center():
+    cluster = LateCluster(dc="aaaaabbb")
+    key = next(keys_on_first_three(cluster))
+    cluster.client.put(key, "v", w=6)
+    cluster.slow_down("disk", TOO_LATE_S, *PAIR)
+    assert cluster.client.get(key, via="n3", level="local").value == b"v"
+
+
+def test_read_does_not_wait_for_a_straggler_whose_links_are_too_slow():
+    cluster = LateCluster()
+    key = cluster.key_on(*names(3))
+    cluster.slow_down("link", TOO_LATE_S, *PAIR)
+    began_s = cluster.time_s
+    with pytest.raises(UnavailableError, match="late: n1, n2"):
+        cluster.client.get(key, via="n3", timeout_s=1)
+    assert cluster.time_s - began_s < 1

@@ -11,6 +11,7 @@ from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl.sim.network import LinkQuality
 from kvctl_node.errors import IndeterminateError
+from kvctl_node.membership.local_health import WARM_UP_ROUNDS, LocalHealth
 from kvctl_node.protocol.client_messages import (
     ClientConditionalPut,
     ClientExpiringPut,
@@ -188,3 +189,31 @@ def test_large_cluster_notices_a_recovery_without_waiting_for_each_turn():
     assert cluster.run_until(lambda: len(liveness.late) == 20, 30)
     cluster.network.quality.clear()
     assert cluster.run_until(lambda: not liveness.late, 2)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "is_full", "commits"), [(5, False, 1), (5, True, 0), (3, False, 0)]
+)
+def test_slow_disk_gets_a_test_commit_only_if_it_may_be_bypassed(
+    nodes, is_full, commits, monkeypatch
+):
+    cluster = LateCluster(nodes)
+    cluster.run_for(2)
+    storage, synced = cluster.hosts["n1"].storage, []
+    storage.commit_durations_s, storage.full = (3.0, 3.0), is_full
+    monkeypatch.setattr(storage, "sync", lambda: synced.append(cluster.time_s))
+    cluster.run_for(7)
+    assert not synced
+    cluster.run_for(7)
+    assert len(synced) == commits
+
+
+def test_peer_that_returns_does_not_extend_the_warm_up_again():
+    health = LocalHealth(1.0)
+    health.on_peer_reachable("n2", 21)
+    for _ in range(WARM_UP_ROUNDS):
+        assert health.warm_up_rounds
+        health.on_round(0, 21)
+    health.on_peer_reachable("n2", 21)
+    health.on_peer_reachable("n3", 20)
+    assert not health.warm_up_rounds

@@ -163,3 +163,52 @@ def test_restarted_peer_starts_out_prompt():
     respond(liveness, 2, 3, at_s=4, commit_ms=3000)
     liveness.on_link("n2", False, at(5))
     assert not liveness.late and liveness.health["n2"].round_trip_ms is None
+
+
+@pytest.mark.parametrize(
+    ("round_trip_s", "commit_ms", "fast_peers", "round_trip_ms"),
+    [(0.39, 0, 1, 390), (0.4, 0, 0, 400), (0.01, 199, 1, 199), (0.01, 200, 0, 200)],
+)
+def test_peer_is_fast_below_a_fifth_of_the_timeout(
+    round_trip_s, commit_ms, fast_peers, round_trip_ms
+):
+    liveness = play(ALIVE + "0 heard")
+    for number in (2, 3):
+        respond(liveness, number, round_trip_s, at_s=number, commit_ms=commit_ms)
+    assert liveness.fast_peers == fast_peers
+    assert liveness.health["n2"].round_trip_ms == round_trip_ms
+    for number in (4, 5):
+        respond(liveness, number, 0.001, at_s=number)
+    assert liveness.fast_peers == 1
+
+
+@pytest.mark.parametrize(
+    ("commit_s", "multiplier", "is_late", "fast_peers"),
+    [(0.1, 1, False, 1), (0.3, 1, False, 0), (0.4, 1, True, 0), (0.4, 2, False, 0)],
+)
+def test_own_commits_count_twice(commit_s, multiplier, is_late, fast_peers):
+    liveness = play(ALIVE + "0 heard")
+    liveness.on_own_commits(commit_s, multiplier)
+    assert ("n1" in liveness.late, liveness.prompt_peers) == (is_late, 1 - is_late)
+    assert liveness.fast_peers == fast_peers
+    liveness.on_own_commits(0.0)
+    assert not liveness.late
+
+
+@pytest.mark.parametrize(
+    ("round_trip_s", "commit_ms", "may_answer"),
+    [(1.9, 0, True), (2.0, 0, False), (3.0, 250, False), (3.0, 300, True)],
+)
+def test_peer_may_answer_a_read_unless_its_link_is_too_slow(round_trip_s, commit_ms, may_answer):
+    liveness = play(ALIVE + "0 heard")
+    for number in (2, 3):
+        respond(liveness, number, round_trip_s, at_s=number, commit_ms=commit_ms)
+    assert liveness.may_answer_read("n2") == may_answer
+    assert not liveness.may_answer_read("n3")
+
+
+def test_first_report_of_slow_commits_is_the_round_trip():
+    liveness = play(ALIVE + "0 heard")
+    respond(liveness, 2, 0.001, at_s=1, commit_ms=1500)
+    assert liveness.health["n2"].round_trip_ms == 1500
+    assert liveness.stalest_late_peers(4) == ["n2"]

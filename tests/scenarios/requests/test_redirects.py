@@ -1,0 +1,148 @@
+"""Which requests a slow node redirects, and where a node forwards a request beside a slow one."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, QuorumMode
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import Failed, PutKind
+from kvctl_node.protocol.peer_messages import Forward
+from tests.scenarios.requests.test_late_peers import LateCluster
+from tests.simulation.slow_nodes.answers import TOO_LATE_S, Stage, apply_stage, between, names
+
+pytestmark = pytest.mark.slow
+
+LATE_S = 0.5
+"""A one-way delay that makes a peer late, but not too late."""
+BLIND = {"kind": PutKind.BLIND}
+STRICT = {"mode": int(QuorumMode.STRICT)}
+
+
+def slow_cluster(links, *, r=2, w=2):
+    config = ClusterConfig(
+        nodes=tuple(map(NodeSpec, names(5))),
+        quorum=QuorumConfig(3, r, w, "sloppy"),
+        partitions=64,
+        cluster_id="virtual",
+        linearizable=("lin:",),
+    )
+    cluster = LateCluster(config=config)
+    apply_stage(cluster, Stage(0, links))
+    cluster.run_for(10)
+    return cluster
+
+
+def key_with(cluster, primaries, prefix=""):
+    ring = cluster.ring
+    keys = (f"{prefix}{number}" for number in range(1000))
+    return next(key for key in keys if {*ring.owners[ring.partition_of(key.encode())]} == primaries)
+
+
+def is_redirected(cluster, operation, key, **fields):
+    """Send a request that may be redirected to n1, and return whether it is."""
+    if operation == "get":
+        request = cluster.get_request(key)
+    else:
+        request = cluster.put_request(key, "v", expires_ms=fields.pop("expires_ms", None))
+    cluster.send("n1", replace(request, **{"may_redirect": True, **fields}))
+    cluster.run_until(lambda: request.id in cluster.replies, 0.1)
+    reply = cluster.replies.get(request.id)
+    if isinstance(reply, Failed) and reply.redirect:
+        assert reply.kind == FailureKind.UNAVAILABLE
+        return True
+    return False
+
+
+@pytest.fixture(scope="module")
+def late_node():
+    return slow_cluster(between(["n1"], names(5), LATE_S))
+
+
+@pytest.fixture(scope="module")
+def straggler():
+    return slow_cluster(between(["n1"], names(5), TOO_LATE_S))
+
+
+@pytest.mark.parametrize(
+    ("operation", "fields", "by_late_node", "by_straggler"),
+    [
+        ("get", {}, True, True),
+        ("get", {"may_redirect": False}, False, False),
+        ("get", {"r": 1}, False, True),
+        ("get", {"r": 1, **STRICT}, False, False),
+        ("get", {"r": 9}, False, False),
+        ("put", {}, True, True),
+        ("put", {"expires_ms": 2**42}, True, True),
+        ("put", {"w": 1}, True, True),
+        ("put", BLIND, True, True),
+        ("put", {"w": 1, **BLIND}, False, True),
+        ("put", {"w": 1, **BLIND, **STRICT}, False, False),
+    ],
+)
+def test_request_is_redirected_if_it_needs_a_late_peer_or_a_straggler(
+    late_node, straggler, operation, fields, by_late_node, by_straggler
+):
+    key = key_with(late_node, {"n1", "n2", "n3"})
+    assert is_redirected(late_node, operation, key, **fields) == by_late_node
+    assert is_redirected(straggler, operation, key, **fields) == by_straggler
+
+
+@pytest.mark.parametrize("prefix", ["", "lin:"])
+@pytest.mark.parametrize("primaries", [{"n1", "n2", "n3"}, {"n2", "n3", "n4"}], ids=str)
+def test_late_node_redirects_what_it_would_coordinate_or_forward(late_node, prefix, primaries):
+    assert is_redirected(late_node, "get", key_with(late_node, primaries, prefix))
+
+
+def test_reads_and_writes_have_their_own_default_quorum():
+    cluster = slow_cluster(between(["n1"], names(5), LATE_S), r=1, w=3)
+    key = key_with(cluster, {"n1", "n2", "n3"})
+    assert is_redirected(cluster, "put", key, **BLIND)
+    assert not is_redirected(cluster, "get", key)
+
+
+@pytest.mark.parametrize("prefix", ["", "lin:"])
+def test_one_late_peer_causes_a_redirect_only_if_the_quorum_needs_it(prefix):
+    cluster = slow_cluster(between(["n1"], ["n2"], LATE_S))
+    key = key_with(cluster, {"n1", "n2", "n3"}, prefix)
+    assert not is_redirected(cluster, "get", key)
+    assert is_redirected(cluster, "get", key, r=3)
+    assert not is_redirected(cluster, "get", key_with(cluster, {"n2", "n3", "n4"}, prefix))
+
+
+@pytest.mark.parametrize("prefix", ["", "lin:"])
+def test_nothing_is_redirected_without_a_better_connected_node(prefix):
+    cluster = slow_cluster(between(names(5), names(5), LATE_S))
+    assert not is_redirected(cluster, "get", key_with(cluster, {"n1", "n2", "n3"}, prefix))
+
+
+def test_request_without_a_quorum_is_rejected_instead_of_redirected():
+    cluster = slow_cluster(between(["n1"], names(5), LATE_S))
+    cluster.kill("n2")
+    cluster.run_for(0.1)
+    key = key_with(cluster, {"n1", "n2", "n3"})
+    assert not is_redirected(cluster, "get", key, r=3, **STRICT)
+
+
+def test_only_a_late_disk_redirects_the_check_of_a_client(late_node):
+    assert not is_redirected(late_node, "get", "")
+    cluster = slow_cluster({})
+    cluster.slow_down("disk", LATE_S, "n1")
+    assert cluster.run_until(lambda: is_redirected(cluster, "get", ""), 3)
+
+
+@pytest.mark.parametrize("prefix", ["", "lin:"])
+def test_request_is_forwarded_to_the_prompt_primary(prefix):
+    cluster = slow_cluster(between(["n1"], ["n2", "n3"], LATE_S))
+    targets = set()
+
+    def note_forward(_, target, message):
+        if isinstance(message, Forward):
+            targets.add(target)
+        return True
+
+    cluster.tap = note_forward
+    for _ in range(8):
+        cluster.get("n1", key_with(cluster, {"n2", "n3", "n4"}, prefix))
+    assert targets == {"n4"}
