@@ -44,8 +44,13 @@ def test_the_verdict_and_the_ring_account_for_allow_stale() -> None:
 def test_a_late_link_is_named() -> None:
     late = {"n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3000}}
     view = view_after(*all_up(), node_response("n1", BEGAN_MS + 2000, peers=late))
-    conditions = node_conditions(view)
-    assert verdict(view, conditions, {"": (AVAILABLE,)}).texts[-1].startswith("n1<>n2 is late")
+    severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
+    assert (severity, texts[-1]) == ("notice", "n1<>n2 is late (3s); all keys are available")
+
+
+def test_a_dead_node_is_a_failure_although_all_keys_are_available() -> None:
+    view = view_after(*all_up(), no_response("n2", BEGAN_MS + 2000))
+    assert verdict(view, node_conditions(view), {"": (AVAILABLE,)}).severity == "failure"
 
 
 @pytest.mark.parametrize(
