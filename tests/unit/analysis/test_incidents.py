@@ -5,9 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from kvctl.analysis.cluster_view.client_runs import RUNS_MAX, extend_runs
 from kvctl.analysis.cluster_view.snapshot import STALL_MS, LoadSample
 from kvctl.analysis.failure_periods import Span, merge_reports
-from kvctl.analysis.incidents import blackouts, failed_attempts
+from kvctl.analysis.incidents import blackouts, client_failures, client_link_cuts, failed_attempts
+from kvctl.processes.client_load import ClientLoad
+from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.request_counts import RequestCounts
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
@@ -40,6 +43,33 @@ def test_a_cleanup_excludes_only_its_own_samples() -> None:
     assert [sample.at_ms for sample in kept] == [to_ms(1), to_ms(2), to_ms(3)]
 
 
+def test_a_finished_preload_excludes_none_of_the_workload() -> None:
+    load = ScriptedLoad().clients(a=SETUP).run(2, n1=SERVING)
+    view = load.clients(a=HEALTHY).run(2, n1=SERVING).context().view
+    kept = view.without_setup(view.nodes["n1"].load)
+    assert [sample.at_ms for sample in kept] == [to_ms(3), to_ms(4)]
+
+
+def test_the_run_that_reported_longest_ago_is_forgotten_first() -> None:
+    runs = {}
+    for age in range(RUNS_MAX + 1):
+        runs = extend_runs(runs, ClientLoad(BEGAN_MS - age, 1000, f"run{age}", "bench"))
+    assert set(runs) == {f"run{age}" for age in range(RUNS_MAX)}
+
+
+def test_a_waiting_request_does_not_backdate_failures_while_others_succeed() -> None:
+    row = {**HEALTHY, "rejected": 1, "oldest_waiting_ms": 5000}
+    view = ScriptedLoad().run(9, n1=SERVING).clients(a=row).run(1, n1=SERVING).context().view
+    assert [incident.span for incident in client_failures(view)] == [Span(to_ms(9), to_ms(10))]
+
+
+@pytest.mark.parametrize(("first", "cuts"), [(0, 1), (3, 0)])
+def test_a_reset_cuts_a_client_link_only_if_it_hits_every_message(first: int, cuts: int) -> None:
+    fault = LinkFault(id="f1", kind="link", links=(("n1", "client"),), reset=True, first=first)
+    view = view_after(*all_up(), node_response("n1", to_ms(2), faults=[fault]))
+    assert len(client_link_cuts(view)) == cuts
+
+
 @pytest.mark.parametrize(("outcome", "failed"), [("ok", []), ("unavailable", [300])])
 def test_an_older_node_has_an_incident_only_if_attempts_failed(
     outcome: str, failed: list[int]
@@ -52,9 +82,15 @@ def test_an_older_node_has_an_incident_only_if_attempts_failed(
 
 
 def test_a_logged_blackout_ends_when_the_operator_starts_a_node() -> None:
-    load = ScriptedLoad().run(1, n1=IDLE).operator("killed", *NAMES).run(9)
+    load = ScriptedLoad().run(1, n1=IDLE).event("n1", "member_alive", member="n2")
+    load.operator("killed", *NAMES).run(4).operator("wiped", "n1").run(5)
     view = load.operator("started", "n1").reopened().run(5, n1=IDLE).context().view
     assert [incident.span for incident in blackouts(view)] == [Span(to_ms(1), to_ms(10))]
+
+
+def test_a_crash_of_every_node_is_a_blackout_without_any_action() -> None:
+    view = ScriptedLoad().run(1, n1=IDLE).run(5).context().view
+    assert [incident.span.ended_ms for incident in blackouts(view)] == [to_ms(6)]
 
 
 def test_a_malformed_report_is_not_merged() -> None:

@@ -79,5 +79,6 @@ def test_the_shortest_verdict_tells_a_total_outage_from_a_partial_one() -> None:
     conditions = node_conditions(view)
     total = verdict(view, conditions, {"": (UNAVAILABLE, UNAVAILABLE)})
     partial = verdict(view, conditions, {"": (UNAVAILABLE, AVAILABLE)})
+    assert total.severity == partial.severity == "failure"
     assert total.texts[-1] == "all keys are unavailable"
     assert partial.texts[-1] == "some keys are unavailable"

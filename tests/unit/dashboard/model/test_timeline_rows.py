@@ -55,7 +55,7 @@ def test_attempts_are_the_cause_only_of_failures_that_last_as_long(ended_s: int)
     ("commit_ms", "expected"),
     [
         ({"commit_ms": 3000}, "n2 has a slow disk: commits take 3s  (4 stalls)"),
-        ({"commit_ms": 2}, "n2 was stalled 4 times, for up to 12s"),
+        ({"commit_ms": 1500}, "n2 was stalled 4 times, for up to 12s"),
         ({}, "n2 was stalled 4 times, for up to 12s"),
     ],
 )
