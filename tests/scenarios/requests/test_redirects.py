@@ -90,7 +90,9 @@ def test_request_is_redirected_if_it_needs_a_late_peer_or_a_straggler(
 
 
 @pytest.mark.parametrize("prefix", ["", "lin:"])
-@pytest.mark.parametrize("primaries", [{"n1", "n2", "n3"}, {"n2", "n3", "n4"}], ids=str)
+@pytest.mark.parametrize(
+    "primaries", [{"n1", "n2", "n3"}, {"n2", "n3", "n4"}], ids=["own", "foreign"]
+)
 def test_late_node_redirects_what_it_would_coordinate_or_forward(late_node, prefix, primaries):
     assert is_redirected(late_node, "get", key_with(late_node, primaries, prefix))
 
