@@ -82,3 +82,9 @@ def test_the_shortest_verdict_tells_a_total_outage_from_a_partial_one() -> None:
     assert total.severity == partial.severity == "failure"
     assert total.texts[-1] == "all keys are unavailable"
     assert partial.texts[-1] == "some keys are unavailable"
+
+
+def test_a_rebuilding_node_is_only_a_notice() -> None:
+    view = view_after(*all_up(), node_response("n2", BEGAN_MS + 2000, state="rebuilding"))
+    severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
+    assert (severity, texts[0]) == ("notice", "n2 is rebuilding; all keys are available")
