@@ -185,3 +185,15 @@ def test_an_interrupted_cleanup_keeps_the_results(
     outcome = kvctl(*short_run, "--verify", "-o", "json")
     assert (outcome.code, outcome.document["lost"]) == (130, 0)
     assert "--cleanup" in outcome.stderr
+
+
+@pytest.mark.parametrize(
+    ("engine", "target"),
+    [(Mock(), "redis://store:1"), (Mock(spec=bench.LocalStore), "")],
+    ids=["target", "local Cassandra"],
+)
+def test_only_the_built_in_engine_gets_the_figures_for_a_dashboard(engine, target: str) -> None:
+    run = Mock(engine=engine)
+    run.builtin.side_effect = AssertionError("the command asked for the built-in engine")
+    with bench._publishing(run, target) as publisher:
+        assert publisher is None

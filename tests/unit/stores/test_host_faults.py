@@ -194,3 +194,25 @@ def test_schedule_has_every_disk_fault_and_corrupts_only_one_disk() -> None:
             )
             == 1
         )
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "commits"),
+    [
+        (MachineFault(commit_delay_ms=1), MachineFault(), 1),
+        (MachineFault(commit_delay_ms=1), MachineFault(commit_delay_ms=2), 0),
+        (MachineFault(), MachineFault(), 0),
+    ],
+    ids=["healed", "still slow", "never slow"],
+)
+def test_only_the_end_of_a_slow_disk_forces_a_commit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before, after, commits: int
+) -> None:
+    host, engine = open_host(tmp_path)
+    host.on_command(before, Instant(0.0, 0))
+    synced = []
+    with monkeypatch.context() as patch:
+        patch.setattr(engine, "sync", lambda: synced.append(True))
+        host.on_command(after, Instant(0.0, 0))
+    engine.close()
+    assert len(synced) == commits

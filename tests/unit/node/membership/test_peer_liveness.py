@@ -212,3 +212,10 @@ def test_first_report_of_slow_commits_is_the_round_trip():
     respond(liveness, 2, 0.001, at_s=1, commit_ms=1500)
     assert liveness.health["n2"].round_trip_ms == 1500
     assert liveness.stalest_late_peers(4) == ["n2"]
+
+
+def test_peer_that_leaves_is_no_longer_late():
+    liveness = play(ALIVE + "0 heard")
+    respond(liveness, 2, 0.001, at_s=1, commit_ms=1500)
+    liveness.set_peers(["n3"], at(2))
+    assert not liveness.late and not liveness.slow_nodes.too_late
