@@ -86,14 +86,14 @@ def client_returns_to_a_node_that_resets(patch: pytest.MonkeyPatch) -> None:
 
 
 def topology_response_proves_health(patch: pytest.MonkeyPatch) -> None:
-    """Probe a silent node with a topology request, which faults on client links spare."""
+    """Check a silent node with a topology request, which faults on client links spare."""
 
-    def probe(self: TopologyRefresher, node: str, now: float) -> None:
+    def check_health(self: TopologyRefresher, node: str, now: float) -> None:
         request = ClientDescribe(self._loop.next_id())
         self._loop.submit(Pending(self._loop, request, b"", now, now + 1, now + 1, via=node))
 
     patch.setattr(replies, "_proves_responsive", lambda *_: True)
-    patch.setattr(TopologyRefresher, "_probe", probe)
+    patch.setattr(TopologyRefresher, "_check_health", check_health)
 
 
 def queueing_uses_up_the_replica_timeout(patch: pytest.MonkeyPatch) -> None:

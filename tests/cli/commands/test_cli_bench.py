@@ -197,3 +197,13 @@ def test_only_the_built_in_engine_gets_the_figures_for_a_dashboard(engine, targe
     run.builtin.side_effect = AssertionError("the command asked for the built-in engine")
     with bench._publishing(run, target) as publisher:
         assert publisher is None
+
+
+def test_cleanup_of_an_external_store_needs_no_cluster(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bench, "connect", MagicMock())
+    monkeypatch.setattr(bench, "remove_keys", Mock(return_value=2))
+    monkeypatch.setattr(bench, "LoadPublisher", Mock(side_effect=AssertionError("no dashboard")))
+    outcome = kvctl("bench", "--cleanup", "--target=redis://store:1")
+    assert (outcome.code, int(outcome.text)) == (0, 2)

@@ -1,0 +1,20 @@
+"""The options of `Simulation.client`, which mean the same as those of `connect`."""
+
+from __future__ import annotations
+
+import pytest
+
+import kvctl
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("options", [{"level": "nearby"}, {"dc": "mars"}], ids=["level", "dc"])
+def test_invalid_placement_is_rejected(options):
+    @kvctl.simulate(runs=1)
+    def simulated(sim):
+        with pytest.raises(kvctl.StoreError):
+            sim.client(**options).get("k")
+        sim.run(lambda: sim.client().get("k"))
+
+    simulated()
