@@ -257,3 +257,11 @@ def test_read_does_not_wait_for_a_straggler_whose_links_are_too_slow():
     with pytest.raises(UnavailableError, match="late: n1, n2"):
         cluster.client.get(key, via="n3", timeout_s=1)
     assert cluster.time_s - began_s < 1
+
+
+def test_scan_of_one_replica_does_not_trust_a_straggler_if_w_is_all():
+    cluster = LateCluster(4, r=1, w=3)
+    cluster.slow_down("link", TOO_LATE_S, "n1")
+    gaps = ScanGaps()
+    list(cluster.client.scan(via="n1", gaps=gaps))
+    assert gaps.ranges.issuperset(cluster.ring.partitions_of("n1"))

@@ -52,9 +52,9 @@ def headline(view):
     return verdict(view, node_conditions(view), sides).texts[0]
 
 
-def cluster_with_slow_links(mode, victims, others):
+def cluster_with_slow_links(mode, victims, others, nodes=5):
     """Return a cluster that has noticed slow links between two groups, and its model."""
-    cluster = LateCluster(mode=mode)
+    cluster = LateCluster(nodes, mode)
     links = between(victims, others, 1.2) | between(others, victims, 1.2)
     apply_stage(cluster, Stage(0, links))
     cluster.run_for(10)
@@ -174,6 +174,11 @@ def test_timeouts_are_predicted_only_if_no_redirect_avoids_them(mode, victims, o
         puts = [batch.put(f"k{number}", "v") for number in range(200)]
     assert any(put.error for put in puts) == fails
     assert describe_sporadic_failures(model) == ("some writes time out" if fails else "")
+
+
+def test_timeouts_are_predicted_between_two_pairs():
+    _, model = cluster_with_slow_links("sloppy", NAMES[:2], NAMES[2:4], nodes=4)
+    assert describe_sporadic_failures(model) == "some writes time out"
 
 
 def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():
