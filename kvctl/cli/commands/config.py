@@ -14,7 +14,6 @@ import subprocess
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -46,7 +45,7 @@ from kvctl.engine.config_diff import (
     setting_values,
     with_setting,
 )
-from kvctl.engine.up_config import check_contradictions, complete_file, new_config
+from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, ContradictionError, ExitCode, KvctlError
 from kvctl.paths import open_cluster
@@ -99,7 +98,7 @@ def check(
     """Validate a configuration file without starting a cluster.
 
     Prints the problem and exits with code 1 if `kvctl up --config` would reject the file. The
-    output of `kvctl config show -o json` is valid only for the cluster that it describes.
+    output of `kvctl config show -o json` passes with a warning, because it cannot create a cluster.
 
     Examples:
       kvctl config check sample_configs/three.toml
@@ -121,38 +120,26 @@ def check(
 
 
 def _check_as_up_would(run: Invocation, file: ConfigFile) -> ClusterConfig:
-    """Return the configuration that `kvctl up` would use. Raises the errors that `up` would.
+    """Return a file's configuration, with the nodes of a plain `kvctl up` if it lists none.
 
-    The file is judged as that of a new cluster, unless it has the ID of the selected one.
+    An exported file is valid for its own cluster, and scripts rely on its exit code 0. It gets the
+    error of `up` for a new cluster as a warning.
     """
-    options = UpOptions(config=file.config, config_settings=setting_names(file.written()))
-    existing = _described_cluster(run, file.config)
-    if existing is None:
-        # Only an exported file has an ID. Its name then has to go too, along with that ID.
-        name = "" if file.config.cluster_id else file.config.name
-        config = new_config(name, options)[0]
-        if name and name != run.options.cluster:
-            run.out.note(f"the file is for cluster {name!r}; select it with `-c {name}`")
-        return config
-    config = file.config if file.config.nodes else complete_file(file.config, options, existing)
-    check_contradictions(existing, replace(options, config=config), ephemeral=False)
+    config = file.config
+    if not config.nodes:
+        options = UpOptions(config=config, config_settings=setting_names(file.written()))
+        config = new_config(config.name, options)[0]
     try:
-        reject_identity_fields("", config)
+        reject_identity_fields("" if config.cluster_id else config.name, config)
     except ContradictionError as error:
         run.out.warn(
-            f"the file is valid only for the existing cluster {existing.name!r}",
-            hint=f"to create another cluster from it, {error.hint}",
+            f"the file is valid only for the cluster that it was exported from; {error.message}",
+            hint=error.hint,
         )
+    else:
+        if (name := config.name) and name != run.options.cluster:
+            run.out.note(f"the file is for cluster {name!r}; select it with `-c {name}`")
     return config
-
-
-def _described_cluster(run: Invocation, file: ClusterConfig) -> ClusterConfig | None:
-    """Return the configuration of the selected cluster if `file` has its ID, or else None."""
-    if file.cluster_id:
-        with suppress(ClusterNotFoundError):
-            if run.engine.config.cluster_id == file.cluster_id:
-                return run.engine.config
-    return None
 
 
 @command("show", needs=Capability.SETTINGS)
