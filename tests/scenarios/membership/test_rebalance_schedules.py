@@ -58,7 +58,7 @@ def bootstrap_ends_after_one_exchange(patch: pytest.MonkeyPatch) -> None:
 def earlier_exchanges_count(patch: pytest.MonkeyPatch) -> None:
     """Count exchanges from an earlier topology toward bootstrap."""
 
-    def remember(self: StreamingTracker, peer: str, session: int, closing: Any) -> None:
+    def remember(self: StreamingTracker, peer: str, session: int, closing: Any, **_: Any) -> None:
         self._sources[peer] = frozenset(closing.unproven)
         if self.trigger:
             self._update_progress()
