@@ -69,5 +69,5 @@ def _may_read_alone(here: CoordinatingNode, primaries: Sequence[str]) -> bool:
 
 
 def _permits_stale_read(here: CoordinatingNode) -> bool:
-    """Return whether a read with R=1 should rather be stale than wait for peers in vain."""
+    """Return whether a read with R=1 may be stale, because waiting could only time out."""
     return here.liveness.reachable <= here.liveness.too_late and here.quorum.w < here.quorum.n

@@ -101,7 +101,6 @@ class ForwardedRequest(RequestCoordinator):
         targets = primaries or list(nodes)
         if isinstance(self._request, ClientUpdate):  # Fallback nodes do not coordinate updates.
             targets = primaries or [node for node in plan.by_node if node not in plan.fallbacks]
-            targets = targets or list(plan.bypassed)
         targets = [target for target in targets if dcs.get(target) == dcs.get(own_name)] or targets
         targets = self._prefer_prompt(targets)
         # Avoid nodes with an unanswered probe, which may be about to time out.
