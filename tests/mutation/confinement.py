@@ -1,8 +1,8 @@
 """A guard that keeps mutants from changing the files and processes of the machine.
 
-A mutant can turn any path or process ID into another. The guard is an audit hook, so it covers what
-Python's standard library does, but not what a C extension does by itself. It also refuses to start
-a process, which neither the mutant nor the guards would reach.
+A mutant can turn any path or process ID into another. The guard is an audit hook, so it covers
+Python's standard library, but not the system calls of a C extension. It also refuses to start a
+process, which neither the mutant nor the guards would reach.
 """
 
 from __future__ import annotations
