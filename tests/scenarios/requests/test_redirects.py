@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, QuorumMode
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import Failed, PutKind
+from kvctl_node.protocol.client_messages import ClientUpdate, Failed, PutKind
 from kvctl_node.protocol.peer_messages import Forward
+from tests.scenarios.requests import pinned_paces
 from tests.scenarios.requests.test_late_peers import LateCluster
 from tests.simulation.slow_nodes.answers import TOO_LATE_S, Stage, apply_stage, between, names
 
@@ -148,3 +150,80 @@ def test_request_is_forwarded_to_the_prompt_primary(prefix):
     for _ in range(8):
         cluster.get("n1", key_with(cluster, {"n2", "n3", "n4"}, prefix))
     assert targets == {"n4"}
+
+
+def pinned_cluster(*late_peers, **options):
+    """Return a cluster in which n1 finds these peers late, and all of them better connected."""
+    cluster = pinned_paces.PinnedCluster(**options)
+    cluster.report(*late_peers, round_trip_s=pinned_paces.LATE_S)
+    return cluster
+
+
+def increment(cluster, key, **fields):
+    fields = asdict(cluster.put_request(key, "", kind=PutKind.UPDATE)) | fields
+    return ClientUpdate(**fields, by=1)
+
+
+def test_update_is_redirected_only_to_another_primary_and_only_if_its_read_is_delayed():
+    cluster = pinned_cluster()
+    cluster.make_stragglers("n1")
+    cluster.report("n2", "n3", round_trip_s=pinned_paces.TOO_LATE_S, fast_peers=0)
+    key = next(cluster.keys_on("n1", "n2", "n3"))
+    assert is_redirected(cluster, "put", key)
+    assert cluster.ask(increment(cluster, key, may_redirect=True)).coordinator == "n1"
+    cluster = pinned_cluster("n2", "n3")
+    assert cluster.ask(increment(cluster, key, may_redirect=True, w=1)).redirect
+
+
+def test_update_is_forwarded_to_the_current_primary_instead_of_a_fallback():
+    cluster = pinned_cluster()
+    key = next(cluster.keys_on("n2", "n3", "n4"))
+    cluster.make_stragglers("n2", "n3")
+    assert cluster.ask(increment(cluster, key)).coordinator == "n4"
+
+
+def test_request_that_awaits_a_late_primary_is_redirected():
+    cluster = pinned_cluster()
+    key = next(cluster.keys_on("n1", "n2", "n3"))
+    cluster.make_catching_up("n1")
+    cluster.report("n2", round_trip_s=pinned_paces.LATE_S)
+    assert is_redirected(cluster, "get", key, r=1) and is_redirected(cluster, "put", key, **BLIND)
+    assert not is_redirected(cluster, "put", key, w=1, **BLIND)
+
+
+def test_slow_disk_redirects_a_request_that_needs_no_peer():
+    cluster = pinned_cluster()
+    cluster.report("n2")
+    cluster.hosts["n1"].storage.commit_durations_s = (0.5, 0.5)
+    assert cluster.run_until(lambda: bool(cluster.liveness.late), 2)
+    assert is_redirected(cluster, "get", next(cluster.keys_on("n1", "n2")), r=1)
+
+
+@pytest.mark.parametrize(
+    ("level", "late_peers", "redirected"),
+    [
+        (ConsistencyLevel.LOCAL, ("n2", "n3"), ["get", "put"]),
+        (ConsistencyLevel.LOCAL, ("n4", "n5"), []),
+        (ConsistencyLevel.EACH, ("n4", "n5"), ["put"]),
+        (ConsistencyLevel.QUORUM, ("n4", "n5"), []),
+        (ConsistencyLevel.QUORUM, ("n3", "n4", "n5"), ["get", "put"]),
+    ],
+)
+def test_level_decides_which_late_peers_delay_a_request(level, late_peers, redirected):
+    cluster = pinned_cluster(*late_peers, dc="aaabbb")
+    cluster.report(*{"n2"}.difference(late_peers))
+    fields = {"get": {"r": int(level)}, "put": {"w": int(level), **BLIND}}
+    assert [op for op in fields if is_redirected(cluster, op, "k", **fields[op])] == redirected
+
+
+def test_client_is_not_redirected_to_another_data_center():
+    cluster = pinned_cluster("n4", "n5", "n6", dc="aaabbb")
+    cluster.report("n2", "n3", fast_peers=2)
+    assert not is_redirected(cluster, "get", "k")
+
+
+def test_redirect_is_not_counted_as_a_request():
+    cluster = pinned_cluster("n2", "n3")
+    before = cluster.node("n1").meter.snapshot()
+    assert is_redirected(cluster, "get", next(cluster.keys_on("n1", "n2", "n3")))
+    assert cluster.node("n1").meter.snapshot() == before

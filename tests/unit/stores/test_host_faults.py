@@ -90,6 +90,23 @@ def test_slow_and_full_disk_faults_count_hits_until_cleared(tmp_path: Path) -> N
     engine.close()
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "has_space", "commits"),
+    [
+        pytest.param(1, 0, True, 1, id="slow disk recovers"),
+        pytest.param(1, 0, False, 0, id="but is full"),
+        pytest.param(1, 2, True, 0, id="stays slow"),
+        pytest.param(0, 0, True, 0, id="was never slow"),
+    ],
+)
+def test_end_of_a_slow_disk_forces_a_commit(before, after, has_space, commits) -> None:
+    host = HostFaults(SystemClock(), lambda: 0, tuple(CrashPoint))
+    host.storage = Mock(**{"accepts_writes.return_value": has_space})
+    for delay_ms in (before, after):
+        host.on_command(MachineFault(commit_delay_ms=delay_ms), Instant(0.0, 0))
+    assert host.storage.sync.call_count == commits
+
+
 def test_clock_fault_offsets_only_the_wall_clock(tmp_path: Path) -> None:
     clock = SystemClock()
     host = HostFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))

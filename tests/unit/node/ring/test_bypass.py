@@ -4,10 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl_node.ring.bypass import SlowNodes, assign_prompt_slots, find_avoided, find_awaited
+from kvctl_node.ring.bypass import (
+    SlowNodes,
+    assign_prompt_slots,
+    can_bypass,
+    find_avoided,
+    find_awaited,
+    is_straggler,
+)
 from kvctl_node.ring.preference_list import PreferenceList
 
 PREFERENCE = PreferenceList(tuple("abc"), tuple("xyz"))
+DC_BY_NODE = dict.fromkeys("aby", "east") | dict.fromkeys("cxz", "west")
 
 
 def slow_nodes(stragglers="", catching_up="", late="", too_late=""):
@@ -52,3 +60,50 @@ def test_request_waits_until_a_current_primary_has_replied(
     coordinator, slow, is_bypassing, awaited
 ):
     assert find_awaited(coordinator, "abc", slow, is_bypassing=is_bypassing) == (*awaited,)
+
+
+@pytest.mark.parametrize(
+    ("unreachable", "slow", "planned", "avoided"),
+    [
+        pytest.param("", slow_nodes("a"), "ybc", "a", id="straggler"),
+        pytest.param("", slow_nodes("c"), "abc", "", id="only primary of its data center"),
+        pytest.param("a", slow_nodes(), "ybc", "", id="unreachable primary"),
+        pytest.param("a", slow_nodes("z"), "ybc", "", id="unrelated straggler"),
+    ],
+)
+def test_each_data_center_replaces_its_own_primaries(unreachable, slow, planned, avoided):
+    slots = assign_prompt_slots(PREFERENCE, {*unreachable}, slow, DC_BY_NODE)
+    assert [slot.node for slot in slots] == [*planned]
+    assert find_avoided(PREFERENCE, {*unreachable}, planned, DC_BY_NODE) == [*avoided]
+
+
+def test_straggler_is_awaited_if_its_data_center_has_no_current_primary():
+    assert find_awaited("b", "abc", slow_nodes("ac"), DC_BY_NODE, is_bypassing=True) == ("b", "c")
+
+
+def test_empty_slot_is_not_an_avoided_node():
+    assert not find_avoided(PREFERENCE, {*"axyz"}, "bc")
+
+
+@pytest.mark.parametrize(
+    ("members", "w", "is_sloppy", "expected"),
+    [(4, 2, True, True), (3, 2, True, False), (4, 1, True, False), (4, 2, False, False)],
+)
+def test_bypass_needs_a_sloppy_quorum_a_spare_node_and_w_above_one(members, w, is_sloppy, expected):
+    assert can_bypass(members, 3, w, is_sloppy=is_sloppy) == expected
+
+
+@pytest.mark.parametrize(
+    ("too_late", "has_slow_disk", "is_outpaced", "expected"),
+    [
+        ("bc", False, True, True),
+        ("b", False, True, False),
+        ("", True, True, True),
+        ("bc", True, False, False),
+    ],
+)
+def test_straggler_is_slow_toward_everyone_while_others_are_not(
+    too_late, has_slow_disk, is_outpaced, expected
+):
+    flags = {"has_slow_disk": has_slow_disk, "is_outpaced": is_outpaced}
+    assert is_straggler({*"bc"}, {*too_late}, **flags) == expected

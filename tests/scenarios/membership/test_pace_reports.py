@@ -1,0 +1,159 @@
+"""What a node reports about paces and lags: to its peers, in its snapshot, and in its events."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.sim.network import LinkQuality
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.client_messages import FailureCause
+from kvctl_node.protocol.peer_messages import Lag, PingAck
+from tests.scenarios.requests.pinned_paces import LATE_S, PinnedCluster
+
+
+def next_ack(cluster, receiver):
+    """Return n1's response to a new probe of `receiver`."""
+    acks = []
+
+    def note_ack(sender, target, message):
+        if isinstance(message, PingAck) and (sender, target) == ("n1", receiver):
+            acks.append(message)
+        return True
+
+    cluster.tap = note_ack
+    assert cluster.run_until(lambda: bool(acks), 2)
+    return acks[0]
+
+
+def events_of(cluster, *kinds):
+    return [
+        (kind, fields) for node, kind, fields in cluster.events if node == "n1" and kind in kinds
+    ]
+
+
+@pytest.mark.parametrize(
+    ("commits_s", "late_peers", "expected"),
+    [
+        pytest.param((0.0, 0.0), (), (0, 4, True, Lag.NONE), id="healthy"),
+        pytest.param((0.0, 0.0), ("n2", "n3", "n4"), (0, 1, True, Lag.NONE), id="one prompt peer"),
+        pytest.param((0.0, 0.0), ("n2", "n3", "n4", "n5"), (0, 0, False, Lag.NONE), id="none"),
+        pytest.param((9.0, 0.25), (), (250, 0, True, Lag.NONE), id="disk is not fast"),
+        pytest.param((0.4, 0.5), (), (400, 0, False, Lag.NONE), id="disk is late"),
+        pytest.param((1.0, 1.0), (), (1000, 0, False, Lag.STRAGGLER), id="disk is too late"),
+    ],
+)
+def test_probe_response_describes_its_sender(commits_s, late_peers, expected):
+    cluster = PinnedCluster()
+    cluster.report("n5")
+    cluster.report(*late_peers, round_trip_s=LATE_S)
+    cluster.hosts["n1"].storage.commit_durations_s = commits_s
+    ack = next_ack(cluster, "n2")
+    assert (ack.commit_ms, ack.fast_peers, ack.has_prompt_peer, ack.lag) == expected
+    assert cluster.node("n1").snapshot(cluster.now).commit_ms == ack.commit_ms
+
+
+@pytest.mark.parametrize("options", [{"nodes": 3}, {"w": 1}, {"mode": "strict"}], ids=str)
+def test_slow_disk_reports_no_lag_if_it_cannot_be_bypassed(options):
+    cluster = PinnedCluster(**options)
+    cluster.report("n2")
+    cluster.hosts["n1"].storage.commit_durations_s = (1.0, 1.0)
+    assert next_ack(cluster, "n2").lag == Lag.NONE
+
+
+def test_writes_are_withheld_from_a_straggler_and_until_its_last_hint_is_delivered():
+    cluster = PinnedCluster()
+    handoff = cluster.node("n1").parts.handoff
+    handoff.set_paused(True)
+    cluster.make_stragglers("n2")
+    assert next_ack(cluster, "n2").withholds_writes
+    cluster.ask(cluster.request("put", next(cluster.keys_on("n2", "n3", "n4", fallback="n1"))))
+    cluster.report("n2")
+    assert next_ack(cluster, "n2").withholds_writes
+    assert not next_ack(cluster, "n3").withholds_writes
+    handoff.set_paused(False)
+    assert cluster.run_until(lambda: not handoff.count, 5)
+    assert not next_ack(cluster, "n2").withholds_writes
+
+
+def test_cluster_is_not_clean_with_a_hint_or_a_peer_that_is_too_late():
+    cluster = PinnedCluster(4)
+    parts = cluster.node("n1").parts
+    assert cluster.run_until(lambda: parts.membership.is_cluster_clean, 10)
+    cluster.make_stragglers("n2")
+    assert cluster.run_until(lambda: not parts.membership.is_cluster_clean, 1.1)
+    parts.handoff.set_paused(True)
+    cluster.ask(cluster.request("put", next(cluster.keys_on("n2", "n3", "n4"))))
+    cluster.report("n2")
+    assert not cluster.run_until(lambda: parts.membership.is_cluster_clean, 3)
+    parts.handoff.set_paused(False)
+    assert cluster.run_until(lambda: parts.membership.is_cluster_clean, 10)
+
+
+def test_snapshot_has_measurements_only_of_reachable_peers():
+    cluster = PinnedCluster()
+    cluster.report("n2", round_trip_s=LATE_S, lag=Lag.CATCHING_UP)
+    cluster.report("n3")
+    cluster.make_stragglers("n4", "n5")
+    cluster.liveness.mark_unreachable("n5")
+    cluster.liveness.on_probe("n5", 1, cluster.now)
+    snapshot = cluster.node("n1").snapshot(cluster.now)
+    peers = snapshot.peers.values()
+    assert [(peer.reachable, peer.pace, peer.round_trip_ms, peer.lag) for peer in peers] == [
+        (True, "late", 1000, "catching up"),
+        (True, "prompt", 1, ""),
+        (True, "too late", 3000, "straggler"),
+        (False, "", None, ""),
+    ]
+    assert [peer.unanswered_ms for peer in peers] == [None, None, None, 0]
+    assert all(0 < peer.heard_ms <= 100 for peer in peers)
+    members = [snapshot.members[name] for name in snapshot.peers]
+    assert [(member.pace, member.round_trip_ms) for member in members] == [
+        ("late", 1000),
+        ("", None),
+        ("too late", 3000),
+        ("", None),
+    ]
+
+
+def test_each_change_of_pace_is_one_event_and_needs_no_further_round():
+    cluster = PinnedCluster(2, r=1, w=1)
+    cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.9)
+    cluster.run_for(5)
+    [(_, late)] = events_of(cluster, "peer_late")
+    assert (late["peer"], late["pace"]) == ("n2", "late") and 900 <= late["round_trip_ms"] < 910
+    cluster.network.quality.clear()
+    cluster.run_for(1.1)
+    [(_, prompt)] = events_of(cluster, "peer_prompt")
+    assert prompt["peer"] == "n2" and prompt["round_trip_ms"] < 10
+
+
+def test_stall_event_has_the_duration_of_the_stall_and_of_the_commits():
+    cluster = PinnedCluster(2, r=1, w=1)
+    cluster.pause("n1")
+    cluster.run_for(5)
+    cluster.hosts["n1"].storage.commit_durations_s = (2.0, 3.0)
+    cluster.resume("n1")
+    cluster.run_for(0.1)
+    [(_, stall)] = events_of(cluster, "was_stalled")
+    assert stall["commit_ms"] == 2000 and 5000 <= stall["stalled_ms"] <= 5200
+
+
+def test_healed_link_is_probed_at_once_with_a_new_timeout():
+    cluster = PinnedCluster(2, r=1, w=1)
+    cluster.isolate(["n2"])
+    cluster.run_for(2)
+    assert cluster.liveness.ms_unanswered("n2", cluster.now) > 500
+    cluster.node("n1").parts.membership.on_link_healed("n2", cluster.now)
+    assert cluster.liveness.ms_unanswered("n2", cluster.now) == 0
+
+
+@pytest.mark.parametrize(
+    ("leaving", "cause"), [("n4", FailureCause.LEAVING_NODE_STOPPED), ("n3", 0)]
+)
+def test_decommission_suggests_a_force_removal_only_of_a_stopped_node(leaving, cause):
+    cluster = PinnedCluster()
+    cluster.stop("n4")
+    with pytest.raises(UnavailableError, match="cannot reach n4") as caught:
+        cluster.change_members("n1", remove=[leaving])
+    assert "`kvctl start n4`" in caught.value.hint
+    assert ("--lost" in caught.value.hint, caught.value._cause) == (bool(cause), cause)

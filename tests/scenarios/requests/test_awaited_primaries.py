@@ -1,0 +1,150 @@
+"""The primaries that a coordinator waits for besides its quorum, during and after a bypass."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl_node.config import QuorumMode
+from kvctl_node.config.data_centers import ConsistencyLevel
+from kvctl_node.protocol.client_messages import Failed, ScanDone
+from tests.scenarios.requests.pinned_paces import TOO_LATE_S, PinnedCluster
+
+PRIMARIES = ("n1", "n2", "n3")
+STRICT = int(QuorumMode.STRICT)
+LOCAL, EACH = int(ConsistencyLevel.LOCAL), int(ConsistencyLevel.EACH)
+TWO_DCS = {"dc": "aaaabbbb"}
+"""Each key has three primaries in each data center."""
+
+
+def awaited(cluster, operation, primaries=PRIMARIES, fallback="", **fields):
+    """Return the peers that n1 cannot do without, for a key that all its primaries have."""
+    keys = cluster.keys_on(*primaries, fallback=fallback)
+
+    def build():
+        key = next(keys)
+        if operation == "get":
+            cluster.ask(cluster.request("put", key))
+        return cluster.request(operation, key, **fields)
+
+    return cluster.indispensable_peers(build)
+
+
+@pytest.mark.parametrize(
+    ("operation", "fields", "expected"),
+    [
+        ("get", {"r": 1}, ["n2", "n3"]),
+        ("get", {}, ["n2", "n3"]),
+        ("put", {"w": 1}, []),
+        ("put", {}, ["n2", "n3"]),
+    ],
+)
+def test_coordinator_that_is_catching_up_awaits_the_other_primaries(operation, fields, expected):
+    cluster = PinnedCluster()
+    cluster.make_catching_up("n1")
+    assert awaited(cluster, operation, **fields) == expected
+
+
+@pytest.mark.parametrize("operation", ["get", "put"])
+def test_current_coordinator_does_not_await_a_primary_that_is_catching_up(operation):
+    cluster = PinnedCluster()
+    cluster.make_catching_up("n2")
+    assert awaited(cluster, operation) == []
+
+
+@pytest.mark.parametrize(
+    ("operation", "fields", "expected"),
+    [
+        ("get", {"r": 1}, []),
+        ("get", {}, ["n3"]),
+        ("get", {"mode": STRICT}, []),
+        ("put", {"w": 1}, []),
+        ("put", {}, ["n3"]),
+        ("put", {"mode": STRICT}, []),
+    ],
+)
+def test_request_that_bypasses_awaits_the_remaining_primary(operation, fields, expected):
+    cluster = PinnedCluster()
+    cluster.make_stragglers("n2")
+    assert awaited(cluster, operation, **fields) == expected
+
+
+@pytest.mark.parametrize(("fallback", "expected"), [("n4", ["n3"]), ("n5", [])])
+def test_avoiding_the_usual_fallback_of_a_dead_primary_is_a_bypass(fallback, expected):
+    cluster = PinnedCluster()
+    cluster.stop("n2")
+    cluster.make_stragglers("n4")
+    assert awaited(cluster, "put", fallback=fallback) == expected
+
+
+@pytest.mark.parametrize(("w", "expected"), [(2, []), (3, ["n2", "n3"])])
+def test_straggler_reads_only_its_own_record_unless_w_is_all(w, expected):
+    cluster = PinnedCluster(r=1, w=w)
+    cluster.make_stragglers("n1")
+    assert awaited(cluster, "get") == expected
+
+
+def test_one_prompt_peer_is_reason_enough_to_wait_instead_of_reading_alone():
+    cluster = PinnedCluster()
+    cluster.make_catching_up("n1")
+    cluster.report("n3", "n4", "n5", round_trip_s=TOO_LATE_S)
+    assert awaited(cluster, "get", r=1) == ["n2"]
+
+
+@pytest.mark.parametrize(
+    ("operation", "fields", "expected"),
+    [
+        ("get", {"r": LOCAL}, ["n2", "n3"]),
+        ("get", {"r": EACH}, ["n2", "n3"]),
+        ("put", {"w": LOCAL}, ["n2", "n3"]),
+        ("put", {"w": EACH}, ["n2", "n3", "n5", "n6", "n7"]),
+    ],
+)
+def test_only_the_data_centers_of_the_level_are_awaited(operation, fields, expected):
+    cluster = PinnedCluster(**TWO_DCS)
+    cluster.make_catching_up("n1")
+    primaries = (*PRIMARIES, "n5", "n6", "n7")
+    assert awaited(cluster, operation, primaries, **fields) == expected
+
+
+@pytest.mark.parametrize(("straggler", "expected"), [("n2", ["n3"]), ("n5", [])])
+def test_local_write_ignores_a_bypass_in_another_data_center(straggler, expected):
+    cluster = PinnedCluster(**TWO_DCS)
+    cluster.make_stragglers(straggler)
+    assert awaited(cluster, "put", (*PRIMARIES, "n5"), w=LOCAL) == expected
+
+
+def test_level_is_not_mistaken_for_a_default_of_one_replica():
+    cluster = PinnedCluster(**TWO_DCS)
+    cluster.set_quorum(6, 1, "sloppy")
+    cluster.run_for(0.01)
+    cluster.make_catching_up("n1")
+    assert awaited(cluster, "put", w=LOCAL) == ["n2", "n3"]
+
+
+@pytest.mark.parametrize(("lag", "succeeds"), [("straggler", False), ("catching up", True)])
+def test_awaited_primary_must_store_only_a_write_that_bypasses(lag, succeeds):
+    cluster = PinnedCluster()
+    if lag == "straggler":
+        cluster.make_stragglers("n2")
+    else:
+        cluster.make_catching_up("n1")
+    cluster.hosts["n3"].storage.full = True
+    reply = cluster.ask(cluster.request("put", next(cluster.keys_on(*PRIMARIES))))
+    assert reply is not None and isinstance(reply, Failed) != succeeds
+
+
+@pytest.mark.parametrize(
+    ("catching_up", "silent", "r", "succeeds"),
+    [
+        pytest.param(("n1", "n2"), "", 2, True, id="all respond"),
+        pytest.param(("n1", "n2", "n3"), "", 2, True, id="all respond and none is current"),
+        pytest.param(("n1",), "n3", 2, True, id="a current one responds"),
+        pytest.param(("n1", "n2"), "n3", 2, False, id="the current one is silent"),
+        pytest.param(("n1", "n2"), "n3", 1, False, id="also with R=1"),
+    ],
+)
+def test_scan_needs_a_current_primary_if_one_is_reachable(catching_up, silent, r, succeeds):
+    cluster = PinnedCluster()
+    cluster.make_catching_up(*catching_up)
+    cluster.tap = lambda sender, *_: sender != silent
+    assert isinstance(cluster.scan("n1", r=r), ScanDone) == succeeds
