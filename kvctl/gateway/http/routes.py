@@ -85,11 +85,15 @@ class HttpApi:
         stall_timeout_s: float = STALL_TIMEOUT_S,
         allow_stale: bool = False,
     ) -> None:
-        self.client = client
+        self.use_client(client)
         self.config = config
         self.stall_timeout_s = stall_timeout_s
         self._token = token
         self._allow_stale = allow_stale or None  # None follows the cluster's setting.
+
+    def use_client(self, client: PagingClient) -> None:
+        """Send all later requests through `client`."""
+        self.client = client
         name_stale_option(client, "`?allow_stale=true`")
 
     async def respond(self, request: web.BaseRequest) -> web.Response:

@@ -81,7 +81,8 @@ async def _run(directory: ClusterDirectory) -> None:
                 return
             if config.limits != api.config.limits:
                 # A client's limits are fixed. The old client stays open for its pending requests.
-                api.client = await stack.enter_async_context(PagingClient(config, directory.keys))
+                client = await stack.enter_async_context(PagingClient(config, directory.keys))
+                api.use_client(client)
             api.config = config
 
 

@@ -26,6 +26,19 @@ def test_scripts_require_lupa_and_a_password(monkeypatch, lupa, error):
         REDIS.check(GatewaySettings(scripts=True))
 
 
+@pytest.mark.parametrize(
+    ("kind", "settings", "package"),
+    [(REDIS, GatewaySettings(scripts=True), "lupa"), (HTTP, HttpGatewaySettings(), "aiohttp")],
+)
+def test_a_missing_package_comes_with_the_command_that_installs_it(
+    monkeypatch, kind, settings, package
+):
+    monkeypatch.setattr(gateway_types, "find_spec", lambda _: None)
+    with pytest.raises(NodeStartError, match=package) as raised:
+        kind.check(settings)
+    assert f"'{package}>=" in raised.value.hint
+
+
 @pytest.mark.parametrize("content", [None, b"", b"\nsecret\n"], ids=["missing", "empty", "blank"])
 def test_a_file_without_a_secret_does_not_disable_authentication(tmp_path, content):
     path = tmp_path / "secret"

@@ -303,3 +303,12 @@ def test_only_a_stale_response_is_marked(client: Mock) -> None:
     assert respond(client, "GET /kv/k").headers["X-Kvctl-Possibly-Stale"] == "true"
     with pytest.raises(InvalidRequestError, match="allow_stale must be true or false"):
         respond(client, "GET /kv/k?allow_stale=1")
+
+
+def test_the_api_description_has_the_parameter_and_the_header_of_stale_reads() -> None:
+    get = PATHS["/kv/{key}"]["get"]
+    schemas = {parameter["name"]: parameter["schema"] for parameter in get["parameters"]}
+    assert schemas["allow_stale"] == {"type": "boolean"}
+    stale = "X-Kvctl-Possibly-Stale"
+    assert get["responses"]["200"]["headers"].keys() == {CONTEXT_HEADER, TYPE_HEADER, "ETag", stale}
+    assert get["responses"]["300"]["headers"].keys() == {CONTEXT_HEADER, stale}
