@@ -173,7 +173,6 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         self._group.reset_after_fork()
         self._running_thread = 0
         self._fences = WriteFences()
-        self.stale_reader.active.clear()
         for name, connection in list(self.router.connections.items()):
             self.add_connection(name, connection.endpoint)
         self.router.to_connect.clear()

@@ -112,3 +112,19 @@ def test_waiting_reads_time_out_together_and_free_the_window(driver):
     with client.batch() as batch:
         batch.get_all(KEYS, via="n2")
     assert batch.failed == 0
+
+
+@pytest.mark.parametrize("allow_stale", [False, True])
+def test_a_read_that_never_gets_room_times_out_without_a_stale_read(allow_stale):
+    with Driver(SimulatedCluster(3, mode="sloppy"), seed=0) as driver:
+        client = store(driver)
+        client.put("late", 2 * VALUE, w=3)
+        with client.batch() as batch:
+            batch.get(KEYS[0], via="n1").wait()
+            driver.links.faults["n1", "app"] = StreamFault(drop=True)
+            batch.get_all(KEYS, via="n1", timeout_s=2)
+            read = batch.get("late", timeout_s=1, allow_stale=allow_stale)
+        assert type(read.error) is UnavailableError
+        assert "behind reads of large values" in read.error.message
+        assert "stale" not in read.error.message
+        assert 1 <= read.finished_at - read.started_at < 1.2

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client.client import Client
+from kvctl.sim.client_links import StreamFault
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -130,6 +131,37 @@ def test_a_primary_without_a_live_value_does_not_prove_absence(state) -> None:
         store.key = next(key for key in keys if {"n1", "n2"} < set(owners_of(key.encode())))
     store.kill("n1", "n2")
     assert "a stale read found no value" in store.failure().message
+
+
+def test_a_get_keeps_its_own_error_if_the_last_resort_times_out() -> None:
+    store = Store()
+    store.kill("n1", "n2")
+    expected = store.failure(allow_stale=False).message
+
+    def lose_own_reads(client, node, request) -> None:
+        if getattr(request, "r", 0) == 1:
+            store.driver.links.faults[node, client] = StreamFault(drop=True)
+
+    store.driver.links.on_request = lose_own_reads
+    started_s = store.cluster.time_s
+    assert store.failure(timeout_s=1).message.startswith(f"{expected}; ")
+    assert 1 <= store.cluster.time_s - started_s < 1.1
+
+
+def test_a_forked_child_leaves_a_stale_read_to_its_parent() -> None:
+    store = Store()
+    store.kill("n1", "n2")
+    asked, done = [], []
+    store.driver.links.on_request = lambda *event: asked.append(getattr(event[2], "r", 0))
+    store.driver.links.faults["n3", "client"] = StreamFault(delay_s=0.15)
+    with store.client.batch(on_done=done.append) as batch:
+        read = batch.get(store.key)
+        while 1 not in asked:
+            batch.wait(0.01)
+        store.client.reset_after_fork()
+    assert "fork" in read.error.message
+    assert store.client.get(store.key).possibly_stale
+    assert done == [read]
 
 
 def test_a_fallback_node_is_not_a_source() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -114,6 +114,11 @@ def test_room_and_wait_follow_the_outstanding_requests(
         assert store.wall() - began_s < 5
 
 
+class Row(NamedTuple):
+    key: str
+    value: str
+
+
 # The batches of Cassandra, the lab and the external stores inherit the methods of the protocols.
 PUT_ALL = pytest.mark.parametrize("owner", [batch_module.Batch, ReadWriteBatch, WriteBatch])
 
@@ -123,29 +128,31 @@ def test_put_all_accepts_a_mapping_and_any_ordered_pair(store: SimulatedStore, o
     with store.client.batch() as batch:
         owner.put_all(batch, {"US": "United States", b"FR": b"France"})
         owner.put_all(batch, [["list", "1"], iter(("iterator", "2"))])
-        owner.put_all(batch, dict.fromkeys([("unique", "3")]))
+        owner.put_all(batch, dict.fromkeys([("unique", "3"), Row("named", "4")]))
     assert {key: store.values(key) for key in store.stored_keys()} == {
         "US": [b"United States"],
         "FR": [b"France"],
         "list": [b"1"],
         "iterator": [b"2"],
         "unique": [b"3"],
+        "named": [b"4"],
     }
 
 
 @PUT_ALL
-def test_put_all_rejects_a_tuple_key_that_has_a_value(store: SimulatedStore, owner: Any) -> None:
+def test_put_all_rejects_a_mapping_key_that_is_no_string(store: SimulatedStore, owner: Any) -> None:
     with store.client.batch() as batch:
-        for value in ("alice", ""):
-            with pytest.raises(InvalidRequestError, match="key must be bytes or str"):
-                owner.put_all(batch, {("user", "7"): value})
+        for key, value in [(("user", "7"), "alice"), (("user", "7"), ""), (7, "v"), (7, None)]:
+            with pytest.raises(InvalidRequestError, match="key must be bytes or str") as raised:
+                owner.put_all(batch, {key: value})
+            assert type(key).__name__ in raised.value.message
     assert store.stored_keys() == []
 
 
 @PUT_ALL
 def test_put_all_does_not_unpack_a_string_or_a_record(store: SimulatedStore, owner: Any) -> None:
     with store.client.batch() as batch:
-        for pairs in (("US", "CA"), "US", [b"US"], [{"key": "a", "value": "b"}], [{"a", "b"}]):
+        for pairs in (("US", "CA"), "US", [b"US"], [{"key": "a", "value": "b"}], [{"a", "b"}], [7]):
             with pytest.raises(InvalidRequestError, match="pair"):
                 owner.put_all(batch, pairs)
     assert store.stored_keys() == []

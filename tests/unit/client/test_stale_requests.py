@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client.async_client import AsyncClient
-from kvctl.client.client import Client, set_allow_stale, stale_reads_default
+from kvctl.client.client import Client, name_stale_option, set_allow_stale, stale_reads_default
 from kvctl.client.operations import GET, Support, reject_allow_stale
 from kvctl.client.results import GetResult
 from kvctl.client.stale_reads import describe_staleness
@@ -82,6 +82,15 @@ def test_the_option_is_suggested_after_the_nodes_own_hint(
     assert caught.value.hint.startswith(f"{start} `allow_stale=True` to accept")
 
 
+def test_the_hint_names_the_option_as_its_user_would_pass_it(cluster: ScriptedCluster) -> None:
+    lose_quorum(cluster)
+    client = cluster.client()
+    name_stale_option(client, "--allow-stale")
+    with pytest.raises(UnavailableError) as caught:
+        client.get("k")
+    assert "--allow-stale" in caught.value.hint
+
+
 def test_the_option_is_not_suggested_if_no_replica_has_a_value(cluster: ScriptedCluster) -> None:
     cluster.reject(FailureKind.UNAVAILABLE, hint="wait")
     with pytest.raises(UnavailableError) as caught:
@@ -98,6 +107,8 @@ def test_the_constructor_of_either_client_takes_the_option(cluster: ScriptedClus
     assert asyncio.run(read()).possibly_stale
     with pytest.raises(InvalidRequestError, match="allow_stale"):
         Client(cluster.config(), cluster.keys_dir, allow_stale="false")
+    with pytest.raises(InvalidRequestError, match="allow_stale"):
+        cluster.client().get("k", allow_stale="false")
     with pytest.raises(InvalidRequestError, match="allow_stale"):
         reject_allow_stale(0)
 
