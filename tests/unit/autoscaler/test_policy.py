@@ -305,3 +305,23 @@ def test_a_busy_host_is_reported_only_if_it_holds_up_a_change(
     simulation = Simulation(lambda _: load, noise=0)
     sample = simulation.sample("an obstacle")._replace(is_host_busy=is_host_busy)
     assert simulation.policy.decide(sample).is_held_by_cpu == is_held
+
+
+@pytest.mark.parametrize(
+    ("count", "ops_per_s", "is_held"),
+    [
+        (4, 805, True),
+        (4, 800, False),
+        (4, 300, False),
+        (4, 298, True),
+        (CONFIG.max, 805, False),
+        (CONFIG.max, 298, True),
+    ],
+)
+def test_a_busy_host_holds_up_only_a_change_that_the_thresholds_and_size_limits_allow(
+    count: int, ops_per_s: int, is_held: bool
+) -> None:
+    policy = AutoscalePolicy(AutoscaleConfig(min=3, max=5, ops_per_s=1000, low=30, high=80))
+    nodes = tuple(NodeLoad(f"n{number + 1}", 1.0, ops_per_s) for number in range(count))
+    sample = Sample(0.0, nodes, "n4", obstacles=(Blocker("CPU"),), is_host_busy=True)
+    assert policy.decide(sample).is_held_by_cpu == is_held

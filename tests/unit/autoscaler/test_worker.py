@@ -27,7 +27,6 @@ def engine(tmp_path: Path) -> Mock:
     return engine
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize(
     ("error", "added"),
     [
@@ -47,8 +46,10 @@ def test_a_failed_scale_out_claims_the_node_only_if_it_may_still_join(
 
 
 def test_the_saved_state_has_the_text_of_each_blocker(engine: Mock) -> None:
-    Worker(engine)._save_decision(Decision(STAY, 0.9, "busy", (Blocker("CPU", "91%"),)))
-    assert read_state(engine.directory).blocked == ("CPU (91%)",)
+    decision = Decision(STAY, 0.9, "busy", (Blocker("CPU", "91%"),), is_held_by_cpu=True)
+    Worker(engine)._save_decision(decision)
+    state = read_state(engine.directory)
+    assert (state.blocked, state.is_held_by_cpu) == (("CPU (91%)",), True)
 
 
 def test_a_blocked_decision_is_logged_again_only_after_its_causes_change(engine: Mock) -> None:

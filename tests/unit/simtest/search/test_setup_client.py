@@ -9,8 +9,12 @@ import kvctl
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("options", [{"level": "nearby"}, {"dc": "mars"}], ids=["level", "dc"])
-def test_invalid_placement_is_rejected(options):
+@pytest.mark.parametrize(
+    "options",
+    [{"level": "nearby"}, {"dc": "mars"}, {"timeout_s": -1}, {"allow_stale": "false"}],
+    ids=["level", "dc", "timeout_s", "allow_stale"],
+)
+def test_an_invalid_option_is_rejected(options):
     @kvctl.simulate(runs=1)
     def simulated(sim):
         with pytest.raises(kvctl.StoreError):
