@@ -10,12 +10,26 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec import to_builtins
 from msgspec.structs import replace
 
-from kvctl.analysis.availability import cluster_outlook, describe_side, ring_availability
+from kvctl.analysis.availability import (
+    Ranges,
+    cluster_outlook,
+    describe_availability,
+    describe_side,
+    ring_availability,
+)
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.impairments import Impairments
-from kvctl.analysis.request_model import RangeHealth, ReadAvailability, RequestModel
+from kvctl.analysis.request_model import (
+    AVAILABLE,
+    UNAVAILABLE,
+    RangeAvailability,
+    RangeHealth,
+    ReadAvailability,
+    RequestModel,
+)
 from kvctl.schemas.faults import SideOutlook
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
@@ -238,3 +252,49 @@ def test_allow_stale_covers_the_ranges_with_a_primary_but_no_quorum(
     assert (side.reads_stale or 0) == (with_one_primary if has_stale_reads else 0)
     assert side.reads == side_outlook(ring, quorum, running).reads
     assert ("may be stale" in describe_side(side)) == has_stale_reads
+
+
+def test_stale_reads_count_as_readable_and_have_their_own_share() -> None:
+    side = replace(
+        side_outlook(make_ring(partitions=64), QuorumConfig(), NAMES),
+        reads=16,
+        reads_stale=32,
+        reads_stand_ins=8,
+        no_reads=8,
+    )
+    readable, stale = describe_side(side).split(". ")
+    assert "read 75% of existing keys" in readable
+    assert "50% of keys" in stale
+
+
+def test_json_has_no_count_of_stale_reads_if_there_are_none() -> None:
+    assert "reads_stale" not in to_builtins(side_outlook(make_ring(), QuorumConfig(), NAMES))
+
+
+STALE = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.STALE)
+ONLY_STALE = RangeAvailability(RangeHealth.BROKEN, ReadAvailability.STALE)
+WRITE_ONLY = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.NONE)
+
+
+@pytest.mark.parametrize(
+    ("ranges", "failing"),
+    [
+        ((ONLY_STALE, ONLY_STALE), "all writes fail"),
+        ((ONLY_STALE, AVAILABLE), "some writes fail"),
+        ((ONLY_STALE, UNAVAILABLE), "some requests fail"),
+        ((STALE, UNAVAILABLE), "some requests fail"),
+        ((STALE, WRITE_ONLY), "some requests fail"),
+    ],
+)
+def test_the_shortest_clause_on_stale_reads_says_which_requests_fail(
+    ranges: Ranges, failing: str
+) -> None:
+    assert describe_availability({"": ranges}, "keys")[-1].startswith(failing)
+
+
+def test_the_share_of_stale_reads_names_its_side_only_in_a_partition() -> None:
+    assert describe_availability({"": (STALE, AVAILABLE)}, "keys")[0] == (
+        "all keys are available, but reads of 50% of keys may be stale"
+    )
+    sides = {"A": (AVAILABLE, AVAILABLE), "B": (STALE, AVAILABLE)}
+    assert "reads of 50% of keys on side B may" in describe_availability(sides, "keys")[0]

@@ -204,3 +204,19 @@ def test_events_far_apart_in_time_are_not_grouped() -> None:
         make_event("n2", "map_learned", late_s, epoch=3),
     )
     assert len(group_events([first, second])) == 2
+
+
+@pytest.mark.parametrize(
+    ("stalls", "expected"),
+    [
+        ([{"stalled_ms": 2000}, {"stalled_ms": 3000}], "n1 was stalled 2 times, for up to 3s"),
+        (
+            [{"stalled_ms": 3000, "commit_ms": 2000}],
+            "n1 has a slow disk: commits take 2s  (1 stall)",
+        ),
+    ],
+)
+def test_stalls_are_counted_and_blamed_on_a_slow_disk(
+    stalls: list[dict[str, int]], expected: str
+) -> None:
+    assert sentences(*(make_event("n1", "was_stalled", **stall) for stall in stalls)) == [expected]

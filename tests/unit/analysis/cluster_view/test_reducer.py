@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from kvctl.analysis.cluster_view.observation import Observation, OperationObservation, ProcessStatus
 from kvctl.analysis.cluster_view.reducer import reduce
-from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX, Rates
+from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX, REFUTATION_MS, STATE_CHANGES_MAX, Rates
+from kvctl.analysis.failure_periods import Span
 from kvctl_node.config import QuorumConfig
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
@@ -20,6 +21,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     cluster_observation,
     cut_fault,
     event,
+    liveness_view,
     no_response,
     node_response,
     put_observation,
@@ -162,3 +164,40 @@ def test_new_cluster_with_the_same_name_resets_the_view() -> None:
     assert reduce(view, cluster_observation(cluster_id="b")) == view_after(
         cluster_observation(cluster_id="b")
     )
+
+
+def test_only_the_latest_blackouts_and_state_changes_are_kept() -> None:
+    view = view_after(cluster_observation(("n1",), n=1, r=1, w=1), node_response("n1", BEGAN_MS))
+    outages = [Span(LATER_MS + 10 * i, LATER_MS + 10 * i + 5) for i in range(STATE_CHANGES_MAX + 3)]
+    for began_ms, ended_ms in outages:
+        view = reduce(reduce(view, no_response("n1", began_ms)), node_response("n1", ended_ms))
+    assert list(view.blackouts) == outages[-STATE_CHANGES_MAX:]
+    times_ms = [at_ms for outage in outages for at_ms in outage]
+    assert [change.at_ms for change in view.state_changes] == times_ms[-STATE_CHANGES_MAX:]
+
+
+def test_a_blackout_begins_only_when_every_node_has_been_polled() -> None:
+    view = view_after(cluster_observation(), *(no_response(name, BEGAN_MS) for name in NAMES[1:]))
+    assert (view.is_blacked_out, view.blackouts) == (False, ())
+    view = reduce(view, no_response("n1", LATER_MS))
+    assert (view.is_blacked_out, view.blackouts) == (True, (Span(LATER_MS, LATER_MS),))
+
+
+@pytest.mark.parametrize(
+    ("after_ms", "age_ms", "is_lost"),
+    [
+        (REFUTATION_MS - 1, 5000, False),
+        (REFUTATION_MS, 5000, True),
+        (2500, 5000, False),
+    ],
+)
+def test_a_link_is_lost_only_if_the_peers_own_outage_does_not_explain_the_report(
+    after_ms: int, age_ms: int, is_lost: bool
+) -> None:
+    view = view_after(
+        *all_up(BEGAN_MS),
+        no_response("n2", LATER_MS - 1, ProcessStatus.RUNNING),
+        node_response("n2", LATER_MS),
+        node_response("n1", LATER_MS + after_ms, members=liveness_view(age_ms=age_ms, n2="down")),
+    )
+    assert view.lost_links == ({("n2", "n1")} if is_lost else set())

@@ -79,3 +79,17 @@ def test_svg_is_well_formed_escaped_and_self_contained() -> None:
 
 def test_control_characters_in_keys_are_escaped() -> None:
     assert "\x1b" not in timeline_text([make_event("n1", "put", key="a\x1b[2J")], NAMES)
+
+
+def test_svg_has_an_arrow_from_a_cause_to_its_effect_across_a_row_of_the_clients() -> None:
+    cause = make_event("n1", "put")
+    effect = NodeEvent(BEGAN_MS + 1, "n2", 1, 1, "hint_stored", {}, {"n1": 1, "n2": 1})
+    rows = [
+        TimelineRow(BEGAN_MS, "", [cause], cause),
+        ClientRow(BEGAN_MS, "", ""),
+        TimelineRow(BEGAN_MS + 1, "", [effect], effect),
+    ]
+    elements = list(ElementTree.fromstring(timeline_svg(rows, NAMES, COLORS)).iter())
+    markers = [(item.get("cx"), item.get("cy")) for item in elements if item.get("cx")]
+    [arrow] = [item for item in elements if item.get("marker-end")]
+    assert [(arrow.get(f"x{end}"), arrow.get(f"y{end}")) for end in "12"] == markers
