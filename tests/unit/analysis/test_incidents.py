@@ -8,7 +8,18 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.client_runs import RUNS_MAX, extend_runs
 from kvctl.analysis.cluster_view.snapshot import STALL_MS, LoadSample
 from kvctl.analysis.failure_periods import Span, merge_reports
-from kvctl.analysis.incidents import blackouts, client_failures, client_link_cuts, failed_attempts
+from kvctl.analysis.incidents import (
+    BLACKOUT_MS_MIN,
+    SLOW_FACTOR,
+    SLOW_MS_MIN,
+    VERY_SLOW_MS,
+    blackouts,
+    client_failures,
+    client_link_cuts,
+    client_slowdowns,
+    failed_attempts,
+    node_slowdowns,
+)
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.request_counts import RequestCounts
@@ -20,7 +31,15 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     view_after,
 )
 from tests.unit.analysis.incidents import History, to_ms
-from tests.unit.dashboard.scripted_load import HEALTHY, IDLE, NAMES, SERVING, SETUP, ScriptedLoad
+from tests.unit.dashboard.scripted_load import (
+    HEALTHY,
+    IDLE,
+    NAMES,
+    SERVING,
+    SETUP,
+    ScriptedLoad,
+    served,
+)
 
 
 @pytest.mark.parametrize(("counts", "is_estimate"), [(IDLE, False), (SERVING, True)])
@@ -100,3 +119,84 @@ def test_a_malformed_report_is_not_merged() -> None:
     malformed, valid = history.events
     assert merge_reports(malformed, valid) is None
     assert merge_reports(valid, malformed) is None
+
+
+def test_a_stall_that_ends_in_failures_is_dated_from_when_it_began() -> None:
+    load = ScriptedLoad().run(9, n1=SERVING).clients(a={"oldest_waiting_ms": 1400}).run(1, n1=IDLE)
+    view = load.clients(a={"unknown": 1}).run(1, n1=IDLE).context().view
+    assert [incident.span for incident in client_failures(view)] == [
+        Span(to_ms(9) - 400, to_ms(11))
+    ]
+
+
+@pytest.mark.parametrize(
+    ("usual_ms", "p99_ms", "seconds", "is_slow"),
+    [
+        (3, SLOW_MS_MIN, 3, True),
+        (3, SLOW_MS_MIN - 1, 3, False),
+        (3, SLOW_MS_MIN, 2, False),
+        (20, 20 * SLOW_FACTOR, 3, True),
+        (20, 20 * SLOW_FACTOR - 1, 3, False),
+        (100, VERY_SLOW_MS, 1, True),
+    ],
+)
+def test_a_slowdown_depends_on_the_usual_latency_and_on_how_long_it_lasts(
+    usual_ms: int, p99_ms: int, seconds: int, is_slow: bool
+) -> None:
+    load = ScriptedLoad().clients(a={**HEALTHY, "p99_ms": usual_ms}).run(3, n1=SERVING)
+    view = load.clients(a={**HEALTHY, "p99_ms": p99_ms}).run(seconds, n1=SERVING).context().view
+    expected = [Span(to_ms(3), to_ms(3 + seconds))] if is_slow else []
+    assert [incident.span for incident in client_slowdowns(view, BEGAN_MS)] == expected
+    assert client_slowdowns(view, since_ms=to_ms(3 + seconds)) == []
+
+
+@pytest.mark.parametrize(
+    ("took_ms", "seconds", "peaks_ms"), [(120, 2, []), (120, 3, [100]), (20_000, 1, [10_000])]
+)
+def test_a_nodes_slowdown_must_last_or_be_severe_and_peaks_at_its_buckets_lower_bound(
+    took_ms: int, seconds: int, peaks_ms: list[int]
+) -> None:
+    view = ScriptedLoad().run(3, n1=SERVING).run(seconds, n1=served(100, took_ms)).context().view
+    assert [incident.peak_p99_ms for incident in node_slowdowns(view, BEGAN_MS)] == peaks_ms
+
+
+def test_logged_and_estimated_failures_are_listed_in_time_order() -> None:
+    sampled = (replace(put_observation("k", to_ms(2)), outcome="unavailable"),)
+    response = replace(node_response("n1", to_ms(2)), operations=sampled, answered=300)
+    history = History()
+    history.fail("n2", 10, 11, rejected=5)
+    incidents = failed_attempts(view_after(*all_up(), response, *history.events))
+    assert [incident.failed for incident in incidents] == [300, 5]
+
+
+@pytest.mark.parametrize(("seconds", "count"), [(1, 0), (BLACKOUT_MS_MIN // 1000, 1)])
+def test_a_brief_blackout_counts_only_while_it_lasts(seconds: int, count: int) -> None:
+    load = ScriptedLoad().run(1, n1=IDLE).run(seconds)
+    assert len(blackouts(load.context().view)) == 1
+    assert len(blackouts(load.run(1, n1=IDLE).context().view)) == count
+
+
+def test_a_logged_blackout_lasts_from_the_last_pause_until_a_node_reports_its_stall() -> None:
+    load = ScriptedLoad().run(1, n1=IDLE).operator("paused", *NAMES).run(4)
+    load.operator("killed", "n2").run(5).event("n1", "was_stalled", stalled_ms=9000)
+    view = load.reopened().run(5, n1=IDLE).context().view
+    assert [incident.span for incident in blackouts(view)] == [Span(to_ms(1), to_ms(10))]
+
+
+def test_a_logged_blackout_without_a_logged_end_is_over_if_a_node_responds() -> None:
+    load = ScriptedLoad().run(1, n1=IDLE).operator("killed", *NAMES).run(5, n1=IDLE)
+    assert blackouts(load.context().view) == []
+
+
+def test_a_slow_client_link_is_not_cut() -> None:
+    fault = LinkFault(id="f1", kind="link", links=(("n1", "client"),), delay_ms=100)
+    assert not client_link_cuts(
+        view_after(*all_up(), node_response("n1", to_ms(2), faults=[fault]))
+    )
+
+
+@pytest.mark.parametrize(("slow", "count"), [(1, 0), (2, 1)])
+def test_a_nodes_p99_ignores_the_slowest_percent(slow: int, count: int) -> None:
+    counts = RequestCounts.total((served(100 - slow), served(slow, 2000)))
+    view = ScriptedLoad().run(3, n1=SERVING).run(1, n1=counts).context().view
+    assert len(node_slowdowns(view, BEGAN_MS)) == count

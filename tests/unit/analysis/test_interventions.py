@@ -45,3 +45,9 @@ def test_a_fault_is_named_after_its_effect(kind, links, effects, label) -> None:
     history = History()
     history.inject("n1", 1, "f1", kind, *links, **effects)
     assert interventions(history.events) == [(to_ms(1), label, False)]
+
+
+def test_the_expiry_of_a_fault_whose_injection_is_not_logged_ends_when_it_is_reported() -> None:
+    history = History()
+    history.add("n1", 30, "fault_lifted", fault="f1", by="expired")
+    assert interventions(history.events) == [(to_ms(30), "heal", True)]

@@ -14,6 +14,7 @@ from kvctl.engine.status_warnings import StatusWarning
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
+    cut_fault,
     no_response,
     node_response,
     view_after,
@@ -88,3 +89,35 @@ def test_a_rebuilding_node_is_only_a_notice() -> None:
     view = view_after(*all_up(), node_response("n2", BEGAN_MS + 2000, state="rebuilding"))
     severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
     assert (severity, texts[0]) == ("notice", "n2 is rebuilding; all keys are available")
+
+
+def test_several_late_links_are_counted() -> None:
+    late = {"reachable": True, "pace": "late", "round_trip_ms": 1000}
+    view = view_after(
+        *all_up(), node_response("n1", BEGAN_MS + 2000, peers={"n2": late, "n3": late})
+    )
+    assert verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts[0].startswith("2 links")
+
+
+def test_a_fault_is_counted_unless_a_partition_accounts_for_it() -> None:
+    fault = cut_fault(("n1", "n2"))
+    view = view_after(*all_up(), node_response("n1", BEGAN_MS + 2000, faults=[fault]))
+    conditions = node_conditions(view)
+    whole = verdict(view, conditions, {"": (AVAILABLE,)})
+    split = verdict(view, conditions, {"A": (AVAILABLE,), "B": (AVAILABLE,)})
+    assert all("1 active fault" in text for text in whole.texts)
+    assert not any("active fault" in text for text in split.texts)
+
+
+def test_a_paused_node_is_not_merely_late() -> None:
+    peers = {
+        "n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3000},
+        "n5": {"reachable": True, "pace": "prompt"},
+    }
+    view = view_after(
+        *all_up(),
+        *(node_response(name, BEGAN_MS + 2000, peers=peers) for name in ("n1", "n3", "n4")),
+        no_response("n2", BEGAN_MS + 2000, ProcessStatus.PAUSED),
+    )
+    severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
+    assert (severity, texts[0]) == ("failure", "n2 is paused; all keys are available")

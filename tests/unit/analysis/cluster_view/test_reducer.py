@@ -201,3 +201,13 @@ def test_a_link_is_lost_only_if_the_peers_own_outage_does_not_explain_the_report
         node_response("n1", LATER_MS + after_ms, members=liveness_view(age_ms=age_ms, n2="down")),
     )
     assert view.lost_links == ({("n2", "n1")} if is_lost else set())
+
+
+def test_removing_the_last_responding_node_begins_a_blackout_at_the_next_poll() -> None:
+    view = view_after(
+        *all_up(BEGAN_MS),
+        *(no_response(name, BEGAN_MS + 1) for name in NAMES[:4]),
+        cluster_observation(NAMES[:4], at_ms=BEGAN_MS + 2),
+        no_response("n1", LATER_MS),
+    )
+    assert view.blackouts == (Span(LATER_MS, LATER_MS),)

@@ -1,0 +1,71 @@
+"""Tests for what the nodes will conclude from a fault. The replica timeout is 2 seconds."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from kvctl.analysis.impairments import Impairments, loses_requests_at_random
+from kvctl_node.membership.pace import Pace
+from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.ring.bypass import SlowNodes
+from tests.unit.analysis.injected_faults import between, slow_disk
+
+NODES = ("n1", "n2", "n3")
+
+
+def impaired_by(*faults: LinkFault, measuring: tuple[str, ...] = NODES) -> Impairments:
+    return Impairments(NODES, faults=faults, measuring=frozenset(measuring))
+
+
+@pytest.mark.parametrize(
+    ("effects", "is_random"),
+    [
+        ({"loss": 0.5}, True),
+        ({"loss": 0.5, "messages": "put"}, True),
+        ({"loss": 0.5, "messages": "gossip"}, False),
+        ({"loss": 0.5, "first": 3}, False),
+        ({"loss": 1.0}, False),
+    ],
+)
+def test_only_a_lasting_partial_loss_of_requests_is_random(
+    effects: dict[str, Any], is_random: bool
+) -> None:
+    assert loses_requests_at_random([between(["n1"], NODES, **effects)]) == is_random
+
+
+@pytest.mark.parametrize(
+    ("messages", "late"),
+    [("ping", {"n1": {"n2": Pace.LATE}, "n2": {"n1": Pace.LATE}}), ("put", {})],
+)
+def test_only_a_delay_of_the_probes_makes_a_peer_late(messages: str, late: object) -> None:
+    assert impaired_by(between(["n1"], ["n2"], delay_ms=500, messages=messages)).late == late
+
+
+def test_a_slow_disk_is_noticed_only_if_its_node_measures_it() -> None:
+    assert impaired_by(slow_disk("n1", 500)).late == {name: {"n1": Pace.LATE} for name in NODES}
+    assert impaired_by(slow_disk("n1", 500), measuring=("n2", "n3")).late == {}
+
+
+@pytest.mark.parametrize(
+    ("fault", "seen_by_n2"),
+    [
+        (slow_disk("n1", 500), SlowNodes(late={"n1"})),
+        (slow_disk("n1", 1000), SlowNodes({"n1"}, {"n1"}, {"n1"}, {"n1"})),
+        (between(["n1"], NODES, delay_ms=1000), SlowNodes({"n1"}, {"n1"}, {"n1"}, {"n1"})),
+        (between(["n1"], ["n2"], delay_ms=1000), SlowNodes({"n1"}, {"n1"})),
+        (between(NODES, NODES, delay_ms=1000), SlowNodes({"n1", "n3"}, {"n1", "n3"})),
+    ],
+    ids=["late disk", "too late disk", "all of its links", "one link", "every link"],
+)
+def test_a_straggler_is_too_late_for_peers_that_are_prompt_toward_each_other(
+    fault: LinkFault, seen_by_n2: SlowNodes
+) -> None:
+    assert impaired_by(fault).slow_nodes["n2"] == seen_by_n2
+
+
+@pytest.mark.parametrize(("delay_ms", "answers"), [(999, True), (1000, False)])
+def test_a_put_needs_one_round_trip_within_the_timeout(delay_ms: int, answers: bool) -> None:
+    state = impaired_by(between(["n1"], ["n2"], delay_ms=delay_ms))
+    assert state.answers_put("n1", "n2") == answers
