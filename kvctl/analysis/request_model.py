@@ -222,7 +222,7 @@ class _Range:
         )
 
     def _has_serving_primary(self, through: Collection[str]) -> bool:
-        serving = self._state.open_to_clients - self._state.not_coordinating
+        serving = self._state.open_to_clients
         return not (serving & self._authoritative).isdisjoint(through)
 
     def _coordinate(self, node: str) -> RangeAvailability:
@@ -297,7 +297,7 @@ class _Range:
         members, quorum = self._model.ring.members, self._quorum
         if can_bypass(len(members), quorum.n, quorum.w, is_sloppy=quorum.mode == "sloppy"):
             return slow
-        return SlowNodes(slow.late, slow.too_late)
+        return SlowNodes()
 
     @property
     def _dc_by_node(self) -> dict[str, str]:
@@ -315,7 +315,6 @@ class _Range:
             return True
         primaries = [name for name in self._primaries if name in reach]
         plan, dcs = self._plan(coordinator), self._dc_by_node
-        self.has_used_fallbacks = True
         preference = PreferenceList(self._primaries, self.fallbacks)
         avoided = find_avoided(preference, {*self._model.ring.members} - reach, plan, dcs)
         if self._level == "local" or (self._level == "each" and stored is None):
