@@ -65,7 +65,7 @@ class DcReplicaPlanner(ReplicaPlanner):
                 plan = self._plan_write(plan, replicas, level)
             elif level is not _QUORUM:
                 plan = self._plan_local_read(plan, replicas)
-            if not (plan.fallbacks or has_stragglers):
+            if not plan.fallbacks:
                 if len(self._cache) > CACHED_PLANS_MAX:
                     self._cache.clear()
                 self._cache[cache_key] = plan
