@@ -7,7 +7,7 @@ import pytest
 from kvctl.sim.network import LinkQuality
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import FailureCause
-from kvctl_node.protocol.peer_messages import Lag, PingAck
+from kvctl_node.protocol.peer_messages import Lag, Ping, PingAck
 from tests.scenarios.requests.pinned_paces import LATE_S, PinnedCluster
 
 
@@ -157,3 +157,17 @@ def test_decommission_suggests_a_force_removal_only_of_a_stopped_node(leaving, c
         cluster.change_members("n1", remove=[leaving])
     assert "`kvctl start n4`" in caught.value.hint
     assert ("--lost" in caught.value.hint, caught.value._cause) == (bool(cause), cause)
+
+
+def test_idle_node_probes_each_prompt_peer_only_once_per_round():
+    cluster = PinnedCluster(2, r=1, w=1)
+    probes = []
+
+    def note_probe(sender, _, message):
+        if isinstance(message, Ping) and sender == "n1":
+            probes.append(message)
+        return True
+
+    cluster.tap = note_probe
+    cluster.run_for(3)
+    assert len(probes) == 3

@@ -7,6 +7,8 @@ import pytest
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.client_messages import Failed, ScanDone
+from kvctl_node.protocol.repair_messages import MerkleReply
+from tests.scenarios.repair.test_restore_and_second_event import begin_join
 from tests.scenarios.requests.pinned_paces import TOO_LATE_S, PinnedCluster
 
 PRIMARIES = ("n1", "n2", "n3")
@@ -113,6 +115,40 @@ def test_local_write_ignores_a_bypass_in_another_data_center(straggler, expected
     assert awaited(cluster, "put", (*PRIMARIES, "n5"), w=LOCAL) == expected
 
 
+def test_fallback_in_another_data_center_is_not_mistaken_for_an_avoided_one():
+    cluster = PinnedCluster(**TWO_DCS)
+    cluster.stop("n2")
+    cluster.make_stragglers("n8")
+    assert "n3" not in awaited(cluster, "put", (*PRIMARIES, "n5", "n6", "n7"), fallback="n8")
+
+
+def test_late_primary_is_awaited_if_it_is_the_only_current_one_of_its_data_center():
+    cluster = PinnedCluster(**TWO_DCS)
+    cluster.make_catching_up("n1", "n3")
+    cluster.report("n2", round_trip_s=TOO_LATE_S)
+    assert "n2" in awaited(cluster, "put")
+
+
+def test_write_to_a_moving_range_awaits_a_primary_and_reaches_the_new_replica():
+    cluster = PinnedCluster()
+    cluster.tap = lambda sender, _, message: not isinstance(message, MerkleReply)
+    begin_join(cluster, "n6")
+    ring = cluster.node("n1").parts.ring
+    assert cluster.run_until(lambda: bool(ring.moving) and cluster.liveness.can_reach("n6"), 10)
+    cluster.make_stragglers("n2")
+    key = next(
+        key
+        for key in cluster.keys_on(*PRIMARIES)
+        if {"n1", "n6"} <= {*ring.moving.get(ring.map.partition_of(key.encode()), ())}
+    )
+    written = cluster.ask(cluster.request("put", key))
+    [fields] = [fields for _, kind, fields in cluster.events if kind == "key_written"]
+    assert (fields["away"], fields["bypassed"]) == ((), ("n2",))
+    assert "n3" in written.acked
+    partition, storage = ring.map.partition_of(key.encode()), cluster.hosts["n6"].storage
+    assert cluster.run_until(lambda: storage.get(partition, key.encode()) is not None, 0.01)
+
+
 def test_level_is_not_mistaken_for_a_default_of_one_replica():
     cluster = PinnedCluster(**TWO_DCS)
     cluster.set_quorum(6, 1, "sloppy")
@@ -148,3 +184,30 @@ def test_scan_needs_a_current_primary_if_one_is_reachable(catching_up, silent, r
     cluster.make_catching_up(*catching_up)
     cluster.tap = lambda sender, *_: sender != silent
     assert isinstance(cluster.scan("n1", r=r), ScanDone) == succeeds
+
+
+@pytest.mark.parametrize(("r", "succeeds"), [(1, True), (2, False)])
+def test_straggler_scans_without_a_current_primary_only_with_r_of_one(r, succeeds):
+    cluster = PinnedCluster(3)
+    cluster.make_stragglers("n1", "n2")
+    cluster.tap = lambda sender, *_: sender != "n3"
+    assert isinstance(cluster.scan("n1", r=r), ScanDone) == succeeds
+
+
+@pytest.mark.parametrize(
+    ("silent", "reason"), [({"n3"}, "are catching up"), ({"n2", "n3"}, "fewer than R=2")]
+)
+def test_failed_scan_blames_a_catch_up_only_if_enough_replicas_responded(silent, reason):
+    cluster = PinnedCluster(3)
+    cluster.make_catching_up("n1", "n2")
+    cluster.tap = lambda sender, *_: sender not in silent
+    assert reason in cluster.scan("n1").message
+
+
+def test_read_that_bypasses_does_without_a_primary_that_rejects_it():
+    cluster = PinnedCluster()
+    cluster.make_stragglers("n2")
+    key = next(cluster.keys_on(*PRIMARIES))
+    cluster.ask(cluster.request("put", key, w=3))
+    cluster.node("n3").parts.authority.mark_unverified(key.encode())
+    assert not isinstance(cluster.ask(cluster.request("get", key)), Failed | None)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 import pytest
 
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, FailureCause, GetDone
 from kvctl_node.protocol.peer_messages import Lag, ReplicaGet
@@ -54,6 +57,22 @@ def test_write_is_not_degraded_by_a_straggler_of_other_keys():
     assert not cluster.ask(cluster.request("put", next(cluster.keys_on(*PRIMARIES)))).degraded
 
 
+def test_write_event_has_no_bypass_field_for_an_unreachable_primary():
+    cluster = PinnedCluster()
+    cluster.stop("n2")
+    cluster.ask(cluster.request("put", next(cluster.keys_on(*PRIMARIES))))
+    [fields] = [fields for _, kind, fields in cluster.events if kind == "key_written"]
+    assert fields["away"] == ("n2",) and "bypassed" not in fields
+
+
+def test_ranges_with_the_same_primaries_keep_their_own_fallbacks():
+    cluster = PinnedCluster(dc="aaaaaabbb")
+    cluster.stop("n2")
+    for key in islice(cluster.keys_on(*PRIMARIES), 20):
+        fallbacks = cluster.ring.preference_list(cluster.ring.partition_of(key.encode())).fallbacks
+        assert cluster.ask(cluster.request("put", key, w=6)).hinted == {fallbacks[0]: "n2"}
+
+
 def test_cached_plan_of_a_data_center_follows_the_paces():
     cluster = PinnedCluster(dc="aaaabbb")
     key = next(cluster.keys_on(*PRIMARIES))
@@ -89,6 +108,23 @@ def test_read_asks_no_straggler_whose_fallback_has_the_key():
     cluster.node("n3").parts.authority.mark_unverified(key.encode())
     reply, queried = queried_by(cluster, cluster.request("get", key, r=3))
     assert isinstance(reply, Failed) and "n2" not in queried
+
+
+def test_read_fails_at_once_if_the_straggler_rejects_it_too():
+    cluster = PinnedCluster()
+    key = stored_key(cluster, *PRIMARIES, fallback="n4")
+    cluster.report("n2", **SLOW_DISK)
+    cluster.node("n2").parts.authority.mark_unverified(key.encode())
+    failed = cluster.ask(cluster.request("get", key, r=3))
+    assert isinstance(failed, Failed) and "late" not in failed.message
+
+
+def test_reinstated_primary_takes_the_place_of_its_fallback():
+    by_node, fallbacks = {"a": "a", "x": "b", "y": "c"}, {"x": "b", "y": "c"}
+    plan = ReplicaPlan(by_node, (), fallbacks, ("x", "y"), True, bypassed=("b", "c"))
+    plan = plan.reinstate("x")
+    assert (plan.by_node, plan.bypassed) == ({"a": "a", "b": "b", "y": "c"}, ("c",))
+    assert plan.fallbacks == fallbacks
 
 
 def test_read_asks_no_unreachable_primary():

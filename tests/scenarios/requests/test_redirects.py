@@ -22,15 +22,18 @@ BLIND = {"kind": PutKind.BLIND}
 STRICT = {"mode": int(QuorumMode.STRICT)}
 
 
-def slow_cluster(links, *, r=2, w=2):
-    config = ClusterConfig(
+def make_config(*, r=2, w=2):
+    return ClusterConfig(
         nodes=tuple(map(NodeSpec, names(5))),
         quorum=QuorumConfig(3, r, w, "sloppy"),
         partitions=64,
         cluster_id="virtual",
         linearizable=("lin:",),
     )
-    cluster = LateCluster(config=config)
+
+
+def slow_cluster(links, **quorum):
+    cluster = LateCluster(config=make_config(**quorum))
     apply_stage(cluster, Stage(0, links))
     cluster.run_for(10)
     return cluster
@@ -227,3 +230,30 @@ def test_redirect_is_not_counted_as_a_request():
     before = cluster.node("n1").meter.snapshot()
     assert is_redirected(cluster, "get", next(cluster.keys_on("n1", "n2", "n3")))
     assert cluster.node("n1").meter.snapshot() == before
+
+
+@pytest.mark.parametrize(
+    ("prefix", "fields", "redirected"), [("", {}, False), ("", STRICT, True), ("lin:", {}, True)]
+)
+def test_only_a_sloppy_request_counts_on_a_fallback_instead_of_a_late_primary(
+    prefix, fields, redirected
+):
+    cluster = pinned_cluster("n3", config=make_config())
+    cluster.stop("n2")
+    key = key_with(cluster, {"n1", "n2", "n3"}, prefix)
+    assert is_redirected(cluster, "put", key, **fields) == redirected
+
+
+def test_slow_disk_passes_the_check_of_a_client_if_no_peer_is_better():
+    cluster = pinned_cluster()
+    cluster.report(*cluster.liveness.peers, fast_peers=0)
+    cluster.hosts["n1"].storage.commit_durations_s = (0.5, 0.5)
+    assert cluster.run_until(lambda: bool(cluster.liveness.late), 2)
+    assert not is_redirected(cluster, "get", "")
+
+
+@pytest.mark.parametrize("prefix", ["", "lin:"])
+def test_request_is_forwarded_although_every_primary_is_late(prefix):
+    cluster = pinned_cluster("n2", "n3", "n4", config=make_config())
+    key = key_with(cluster, {"n2", "n3", "n4"}, prefix)
+    assert not isinstance(cluster.get("n1", key), Failed)

@@ -167,6 +167,11 @@ def test_unreachable_and_departed_peers_are_not_counted(observer):
     assert (observer.prompt_peers, observer.fast_peers) == (2, 2)
 
 
+def test_outdated_response_asks_for_no_further_probe(observer):
+    observer.hear("n2")
+    assert not observer.on_round_trip("n2", PingAck(1, 1, 1, "", 0), TOO_LATE_S, observer.now)
+
+
 def test_overloaded_node_scales_its_thresholds(observer):
     observer.hear("n2", round_trip_s=TOO_LATE_S, multiplier=2)
     assert observer.health["n2"].pace is Pace.LATE

@@ -12,12 +12,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node import server
 from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError, StorageError
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
-from kvctl_node.protocol.admin_messages import LiftRequest, NoArguments
+from kvctl_node.protocol.admin_messages import FAULT_LIFT, LiftRequest, NoArguments
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin
+from kvctl_node.protocol.host_fault import MACHINE_FAULT
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
 from kvctl_node.runtime.faults import host_faults
 from kvctl_node.runtime.faults.fault_control import FILE_POLL_INTERVAL_S, FaultControl
@@ -168,6 +171,20 @@ def test_link_is_reported_as_healed_once_nothing_cuts_it(tmp_path: Path) -> None
     rig.path.unlink()
     rig.tick(5000)
     assert rig.healed == ["n4", "n2", "n3"]
+
+
+def test_server_loads_saved_faults_and_probes_a_link_once_it_is_healed(tmp_path: Path) -> None:
+    cluster = SimulatedCluster(2, r=1, w=1)
+    node, faults = cluster.node("n1"), LinkFaults("n1", random.Random(0))
+    write_fault_file(tmp_path / FAULTS_FILE, CUT)
+    host = HostFaults(ManualClock(), lambda: 1000, ["commit"])
+    control = server._control_faults(node, tmp_path, faults, host)
+    assert [*faults.cut_peers()] == ["n2"]
+    assert cluster.command("n1", MACHINE_FAULT).hits == 0
+    cluster.command("n1", FAULT_LIFT, id="f1")
+    assert "fault_lifted" in {kind for _, kind, _ in cluster.events}
+    control.on_tick(cluster.now)
+    assert node.snapshot(cluster.now).peers["n2"].unanswered_ms == 0
 
 
 def test_corrupt_fault_file_is_moved_aside_and_ignored(tmp_path: Path) -> None:
