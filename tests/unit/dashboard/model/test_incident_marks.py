@@ -15,6 +15,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     view_after,
 )
 from tests.unit.analysis.incidents import to_ms
+from tests.unit.dashboard.scripted_load import REJECTING, SERVING, ScriptedLoad
 
 
 def view_of(steps: str) -> ClusterView:
@@ -40,8 +41,30 @@ def view_of(steps: str) -> ClusterView:
         ("STOP START dead up", "stop n2, start n2"),
         ("dead START up KILL dead", "n2 exited, start n2, kill n2"),
         ("KILL dead START up KILL dead up", "kill n2, start n2, kill n2, n2 started"),
+        ("STOP RESUME up dead", "stop n2, resume n2"),
     ],
-    ids=["crash", "unseen restart", "late poll", "later kill", "external start"],
+    ids=["crash", "unseen restart", "late poll", "later kill", "external start", "slow stop"],
 )
 def test_an_action_explains_only_its_own_effect(steps: str, labels: str) -> None:
     assert ", ".join(mark.label for mark in incident_marks(view_of(steps))) == labels
+
+
+def test_a_new_dashboard_marks_only_the_earlier_actions_that_led_to_an_incident() -> None:
+    load = ScriptedLoad().operator("killed", "n2").run(20, n1=SERVING)
+    load.operator("killed", "n3").run(2, n1=SERVING).run(3, n1=REJECTING).run(20, n1=SERVING)
+    context = load.reopened().run(2, n1=SERVING).context()
+    assert [mark.label for mark in context.incident_marks] == ["kill n3"]
+
+
+def test_earlier_actions_are_not_marked_before_there_is_a_history() -> None:
+    kill = OperatorAction.KILL.event("n2", at_ms=to_ms(1), seq=1)
+    assert incident_marks(view_after(kill, *all_up(to_ms(9)))) == []
+
+
+@pytest.mark.parametrize(("age_s", "count"), [(295, 1), (305, 0)])
+def test_an_incident_is_kept_for_the_five_minutes_of_the_longest_chart(
+    age_s: int, count: int
+) -> None:
+    load = ScriptedLoad().run(2, n1=REJECTING)
+    load.now_ms += 1000 * age_s
+    assert len(load.run(1, n1=SERVING).context().load_incidents.failed_attempts) == count

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from itertools import permutations
 
+from msgspec.structs import replace
+
 from kvctl.dashboard.model.timeline_rows import folded_rows
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 from tests.unit.analysis.incidents import History
@@ -92,4 +94,46 @@ def test_a_restart_discards_the_measurements() -> None:
     assert [text for _, text in reports.late(40, "n1>n2").rows()] == [
         "n2 is late: 1.4s  (reported by n1,n3)",
         "link n1<>n2 is late: 1.4s  (reported by n1)",
+    ]
+
+
+def test_the_rows_of_a_late_node_have_it_as_their_subject() -> None:
+    events = Reports().late(1, "n1>n2 n3>n2").prompt(30, "n1>n2 n3>n2").events
+    assert [row.subject for row in folded_rows(events, members=["n1", "n2", "n3"])] == ["n2"] * 2
+
+
+def test_a_recovery_begins_with_the_first_prompt_report_after_the_last_verdict() -> None:
+    reports = Reports().late(1, AROUND_N2).prompt(15, "n2>n1").late(29, "n2>n3", 2100, "too late")
+    assert [at_s for at_s, _ in reports.prompt(30, "n1>n2 n3>n2").rows()] == [1, 30]
+
+
+def test_a_report_from_a_fast_clock_does_not_end_a_period() -> None:
+    reports = Reports().late(1, AROUND_N2).prompt(20, "n2>n1").late(19, "n3>n2", 2100, "too late")
+    assert [at_s for at_s, _ in reports.rows()] == [1]
+
+
+def test_a_node_is_named_as_a_reporter_only_if_no_other_one_reported() -> None:
+    reports = Reports().late(3, AROUND_N2)
+    reports.add("n1", 20, "node_started")
+    reports.events[-1] = replace(reports.events[-1], generation=2)
+    assert reports.prompt(25, "n2>n3").rows()[-1] == (25, "n2 is no longer late  (reported by n2)")
+
+
+def test_a_member_is_an_observer_from_its_first_start_until_it_leaves() -> None:
+    joined, left = Reports(), Reports()
+    joined.add("n5", 0, "node_started")
+    left.add("n1", 0, "member_left", member="n5")
+    assert left.late(3, AROUND_N2).rows(nodes=5)[0][1].startswith("n2 is late")
+    restarts_later = Reports().late(3, AROUND_N2)
+    restarts_later.add("n5", 50, "node_started")
+    restarts_later.events[-1] = replace(restarts_later.events[-1], generation=2)
+    reports_later = Reports().late(3, AROUND_N2).late(50, "n5>n4")
+    for reports in (joined.late(3, AROUND_N2), restarts_later, reports_later):
+        assert reports.rows(nodes=5)[0][1].startswith("2 links are late")
+
+
+def test_a_link_can_recover_while_another_becomes_late() -> None:
+    assert Reports().prompt(1, "n1>n2").late(2, "n10>n3").rows(nodes=10) == [
+        (1, "link n1<>n2 is no longer late  (reported by n1)"),
+        (2, "link n3<>n10 is late: 1.4s  (reported by n10)"),
     ]

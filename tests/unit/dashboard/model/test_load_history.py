@@ -18,6 +18,7 @@ from kvctl.dashboard.model.throughput_history import (
     recent_load,
     total_load,
 )
+from kvctl_node.protocol.request_counts import RequestCounts
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
@@ -133,3 +134,26 @@ def test_a_recording_keeps_the_counts_of_the_nodes_and_the_clients(tmp_path: Pat
     replayed = read_recording(path).view_at(load.now_ms)
     assert replayed.nodes == load.context().view.nodes
     assert [sample.counts.ok for sample in replayed.client_runs["a"].samples] == [100, 100]
+
+
+def test_the_failure_rates_of_the_nodes_add_up() -> None:
+    load = ScriptedLoad().run(3, n1=REJECTING, n2=RequestCounts(rejected=20, unknown=5))
+    assert recent_load(*charted(load)).failures == pytest.approx({"rejected": 320, "unknown": 5})
+
+
+def test_successes_without_a_histogram_have_no_latency() -> None:
+    found = recent_load(*charted(ScriptedLoad().run(3, n1=RequestCounts(ok=5))))
+    assert (found.ok, found.p50_ms, found.p99_ms) == (pytest.approx(5), None, None)
+
+
+def test_the_window_covers_requests_that_only_the_clients_reported() -> None:
+    load = ScriptedLoad().clients(a=HEALTHY).run(50, n1=IDLE)
+    assert load.context().load_window.span_ms == 60_000
+
+
+def test_frequent_polls_do_not_take_the_chart_from_a_run_that_is_late_to_report() -> None:
+    load = ScriptedLoad().clients(a=HEALTHY).run(5, n1=SERVING).clients()
+    for _ in range(8):
+        load.now_ms -= 750
+        load.run(1, n1=SERVING)
+    assert len(load.context().charted_runs) == 1
