@@ -171,6 +171,15 @@ def test_every_metric_has_a_panel_and_panels_do_not_overlap(kvctl: Command) -> N
         )
 
 
+def test_the_state_panel_counts_the_nodes_that_are_up_and_names_the_others(kvctl: Command) -> None:
+    panels = kvctl("metrics", "--grafana").document["panels"]
+    assert all(panel["description"] for panel in panels)
+    [panel] = [panel for panel in panels if panel["title"] == "node state"]
+    up, others = (target["expr"] for target in panel["targets"])
+    assert re.fullmatch(r'sum by \(cluster\) \(kvctl_node_state{.*,kvctl_node_state="up"}\)', up)
+    assert re.fullmatch(r'kvctl_node_state{.*,kvctl_node_state!="up"} == 1', others)
+
+
 @pytest.mark.parametrize(
     "fields",
     [

@@ -93,3 +93,16 @@ def test_a_run_needs_no_usable_home_directory(
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path / name))
     with marked_as_running(RUNNING):
         assert not is_running(RUNNING)
+
+
+def test_a_run_survives_a_relative_home_in_a_deleted_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    deleted = tmp_path / "deleted"
+    deleted.mkdir()
+    with monkeypatch.context() as patch:
+        patch.setenv("KVCTL_HOME", "home")
+        patch.chdir(deleted)
+        deleted.rmdir()
+        with marked_as_running(RUNNING):
+            assert not is_running(RUNNING)

@@ -78,7 +78,7 @@ def test_the_backlogs_of_several_clients_add_up_however_long_they_are() -> None:
     assert (row.waiting, row.oldest_waiting_ms) == (502_000_000, pytest.approx(500_000, 0.01))
 
 
-@pytest.mark.parametrize(("age_s", "lines"), [(0.01, 1), (0.7, 1), (3, 2)])
+@pytest.mark.parametrize(("age_s", "lines"), [(0.01, 1), (0.7, 1), (0.8, 1), (3, 2)])
 def test_a_row_mentions_waiting_requests_only_if_its_latencies_hide_them(
     age_s: float, lines: int
 ) -> None:
@@ -125,6 +125,19 @@ def test_the_measurement_has_the_request_that_is_due_at_its_start_but_no_earlier
     expected = {"waiting": (3, 0, 0), "success": (2, 1, 0), "failure": (2, 0, 1)}
     assert (row.waiting, row.ops, row.errors) == expected[outcome]
     assert row.oldest_waiting_ms == pytest.approx(2500 if outcome == "waiting" else 1500, 0.01)
+
+
+@pytest.mark.parametrize(
+    ("finished_s", "ops", "latencies"), [(0.9, 0, 0), (1.0, 1, 1), (3.0, 1, 1), (3.1, 0, 1)]
+)
+def test_without_a_rate_the_throughput_includes_both_ends_of_the_measurement(
+    finished_s: float, ops: int, latencies: int
+) -> None:
+    meter = Meter(lambda: 0.0)
+    meter.start(warm_up_s=1, seconds=2)
+    meter.count_success(Mock(started_at=0.5, finished_at=finished_s), is_write=False)
+    meter.finish()
+    assert (meter.measured.ops, sum(meter.measured.histogram.values())) == (ops, latencies)
 
 
 @pytest.mark.parametrize(("due", "size"), [(10_003, 1), (12_500, 3)])

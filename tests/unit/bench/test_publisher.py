@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from itertools import pairwise
 from pathlib import Path
 from unittest.mock import Mock
@@ -14,7 +15,7 @@ from kvctl.bench.progress import Phase, Snapshot
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.errors import KvctlError
 from kvctl.processes import client_load
-from kvctl.processes.client_load import ClientLoad, parse_rows
+from kvctl.processes.client_load import SILENCE_MS, ClientLoad, parse_rows
 from kvctl.processes.log_tail import read_lines
 
 
@@ -89,6 +90,26 @@ def test_a_suspension_leaves_a_gap_and_loses_no_failure(run: Run) -> None:
         run.tick(11, elapsed_s=11, writes=105, rejected=3)
         run.tick(12, elapsed_s=12, writes=205, rejected=4)
     assert run.figures == [(0, 1000, True, 100, 0), (11_000, 12_000, True, 100, 4)]
+
+
+def test_a_row_that_is_late_but_not_overdue_covers_the_whole_wait(run: Run) -> None:
+    with run.publisher.following(lambda: run.totals):
+        run.tick(SILENCE_MS / 1000, elapsed_s=2, writes=100)
+    start_ms = SILENCE_MS - 2000
+    assert run.figures == [(0, start_ms, False, 0, 0), (start_ms, SILENCE_MS, True, 100, 0)]
+
+
+def test_requests_that_complete_while_the_clock_stands_still_get_the_shortest_row(run: Run) -> None:
+    with run.publisher.following(lambda: run.totals):
+        run.tick(1, elapsed_s=1, writes=100)
+        run.tick(1, elapsed_s=1.0004, writes=101)
+    assert run.figures[1:] == [(1000, 1001, True, 1, 0)]
+
+
+def test_the_rows_are_in_wall_clock_time(run: Run) -> None:
+    with LoadPublisher(run.path, "bench"):
+        pass
+    assert run.rows[-1].at_ms == pytest.approx(1000 * time.time(), abs=60_000)
 
 
 def test_a_measurement_that_ends_between_two_rows_is_published(tmp_path: Path) -> None:

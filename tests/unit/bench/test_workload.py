@@ -14,6 +14,7 @@ import pytest
 
 from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.read_back import ReadBack
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
 from kvctl.client.batch import Batch
@@ -178,6 +179,23 @@ def test_preload_failure_aborts_the_run(cluster: ScriptedCluster) -> None:
     cluster.reject(FailureKind.UNAVAILABLE, "too few replicas.")
     with pytest.raises(UnavailableError, match="too few replicas"):
         preloaded_workload(cluster)
+
+
+def test_no_request_is_sent_once_the_time_is_up(cluster: ScriptedCluster) -> None:
+    options = msgspec.structs.replace(SMALL, workload="get")
+    times = chain([0.0], repeat(options.seconds, 5), repeat(math.inf))
+    workload = WorkloadClient(cluster.client(), options, 1, clock=times.__next__)
+    workload.preload()
+    workload.run()
+    assert not cluster.received(ClientGet)
+
+
+def test_the_read_back_keeps_to_the_in_flight_limit(cluster: ScriptedCluster) -> None:
+    keys = [b"%d" % number for number in range(20)]
+    check = ReadBack(cluster.client(), keys, lambda _: False, in_flight=2, clock=time.monotonic)
+    check.run()
+    assert not check.unchecked
+    assert max(map(len, cluster.received_frames(ClientGet))) <= 2
 
 
 def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:

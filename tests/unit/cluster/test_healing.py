@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
@@ -11,13 +12,20 @@ import pytest
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.faults import injection
 from kvctl.cluster.faults.injection import Network
+from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
-from kvctl.engine.operator_events import OPERATOR
+from kvctl.engine.faults import FaultOptions
+from kvctl.engine.link_selectors import LinkSelector
+from kvctl.engine.operator_events import OPERATOR, healed_event
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import NodeProcess, ProcessIdentity
 from kvctl.processes.log_tail import read_lines
+from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import read_event
+from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.storage.disk.directory_lock import LOCK_FILE
 from tests.cli.stopped_cluster import make_cluster
 
 
@@ -44,7 +52,12 @@ def run_nodes(monkeypatch: pytest.MonkeyPatch, *names: str) -> MagicMock:
         arguments, SimpleNamespace(lifted=())
     )
     monkeypatch.setattr(injection, "running_nodes", lambda _: names)
-    monkeypatch.setattr(injection, "AdminClient", lambda *_, **__: admin)
+
+    def connect(directory: ClusterDirectory, config: ClusterConfig, **_: float) -> MagicMock:
+        assert config == directory.load()
+        return admin
+
+    monkeypatch.setattr(injection, "AdminClient", connect)
     return admin
 
 
@@ -60,6 +73,26 @@ def test_a_heal_is_logged_for_the_stopped_nodes_that_have_run(
     network.heal()
     fields = {"member": "n2", "fault": "f1", "fault_kind": "partition", "hits": 0, "by": by}
     assert logged(directory) == [(OPERATOR, "fault_lifted", fields)]
+
+
+@pytest.mark.parametrize(
+    ("expires_ms", "by"), [(None, "command"), (501, "command"), (500, "expired")]
+)
+def test_a_fault_has_expired_from_its_deadline_on(expires_ms: int | None, by: str) -> None:
+    fault = LinkFault(id="f1", kind="link", links=(("n1", "n2"),), expires_ms=expires_ms)
+    event = healed_event("n1", fault, at_ms=500, seq=3)
+    assert (event.generation, event.seq, event.fields["by"]) == (0, 3, by)
+
+
+def test_a_heal_returns_the_faults_of_both_running_and_stopped_nodes(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network = Network(directory)
+    network.partition([["n2"], ["n3"]])
+    reported = LinkFault(id="f2", kind="disk", links=(), nodes=("n1",), disk_full=True)
+    run_nodes(monkeypatch, "n1").query.side_effect = [{"n1": SimpleNamespace(lifted=[reported])}]
+    monkeypatch.setattr(Network, "wait_for_links", Mock())
+    assert [fault.id for fault in network.heal()] == ["f1", "f2"]
 
 
 def test_a_heal_that_a_running_node_reports_is_not_logged_again(
@@ -128,3 +161,32 @@ def test_the_end_of_a_with_block_waits_like_a_heal(
     with Network(directory).partition([["n1"], ["n2"]]):
         wait.assert_not_called()
     wait.assert_called_once_with({"n1", "n2"}, ignoring=())
+
+
+@pytest.mark.parametrize("by_command", [True, False], ids=["heal", "end of block"])
+def test_healing_a_clock_waits_for_the_time_on_the_running_nodes(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch, by_command: bool
+) -> None:
+    network = Network(directory)
+    monkeypatch.setattr(injection, "wait_for_clocks", wait := Mock())
+    with network.inject(LinkSelector.parse("clock", ["n5"]), FaultOptions(skew_ms=60_000)):
+        admin = run_nodes(monkeypatch, "n1", "n2", "n3")
+        if by_command:
+            network.heal()
+    assert [call.args for call in wait.call_args_list] == [(admin, ("n1", "n2", "n3"))]
+
+
+def test_a_heal_reaches_a_node_that_is_missing_from_the_registry(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    found = [
+        NodeProcess(directory.path, "n2", ProcessIdentity(0, 0, "ours")),
+        NodeProcess(directory.home / "other", "n3", ProcessIdentity(0, 0, "theirs")),
+    ]
+    directory.node("n2").mkdir(parents=True)
+    (directory.node("n2") / LOCK_FILE).touch()
+    admin = run_nodes(monkeypatch)
+    monkeypatch.setattr(injection, "locate_processes", partial(locate_processes, search=found.copy))
+    monkeypatch.setattr(injection, "running_nodes", list)
+    Network(directory).heal()
+    assert list(admin.query.call_args.args[0]) == ["n2"]

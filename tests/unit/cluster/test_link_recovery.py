@@ -9,6 +9,7 @@ from unittest.mock import MagicMock, Mock
 import msgspec
 import pytest
 
+from kvctl.cluster.faults import link_recovery
 from kvctl.cluster.faults.link_recovery import (
     check_links,
     disconnected_nodes,
@@ -16,6 +17,7 @@ from kvctl.cluster.faults.link_recovery import (
     slowed_links,
     wait_for_links,
 )
+from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
 from kvctl_node.protocol.admin_messages import FAULTS, NoArguments
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
@@ -54,6 +56,8 @@ def test_only_node_links_and_slow_disks_disconnect_nodes() -> None:
         ([fault("n1>n2", loss=1.0, messages="put")], True),
         ([fault("n1>n2", delay_ms=600)], True),
         ([fault("n1>n2", "n2>n1", delay_ms=600)], False),
+        ([fault("n1>n2", delay_ms=600, jitter_ms=400)], False),
+        ([fault("n1>n2", delay_ms=999), fault(nodes=["n2"], disk_full=True)], True),
         ([fault("n1>n2", delay_ms=600), fault(nodes=["n2"], disk_delay_ms=600)], False),
     ],
 )
@@ -67,14 +71,15 @@ def test_link_is_awaited_unless_a_fault_breaks_its_probes(
 @pytest.mark.parametrize(
     ("nodes", "reason"),
     [
-        (snapshots({"reachable": True, "unanswered_ms": 40}), ""),
+        (snapshots({"reachable": True, "unanswered_ms": 50}), ""),
         (snapshots({"reachable": True, "unanswered_ms": 900}), "n1 cannot reach n2"),
         (snapshots({"reachable": False}), "n1 cannot reach n2"),
         (snapshots({"reachable": False}, blocked="force-removal"), ""),
+        (snapshots({"reachable": False}, screening="stale disk"), ""),
         (snapshots(None), ""),
         ({"n1": NodeSnapshot()}, "n2 is not responding"),
     ],
-    ids=["new probe", "lost probe", "unreachable", "blocked", "not a member", "silent"],
+    ids=["new probe", "lost probe", "unreachable", "blocked", "checking", "not a member", "silent"],
 )
 def test_check_links(nodes: dict[str, NodeSnapshot], reason: str) -> None:
     assert check_links(nodes, LINKS, waited_ms=50) == reason
@@ -85,7 +90,9 @@ def test_check_links(nodes: dict[str, NodeSnapshot], reason: str) -> None:
     [
         ([], True),
         ([fault("n1>n3", delay_ms=900), fault("n1>n2", delay_ms=900, messages="put")], True),
+        ([fault("n1>n2", duplicate=0.5)], True),
         ([fault("n2>n1", delay_ms=900)], False),
+        ([fault("n1>n2", delay_ms=900, messages="ping")], False),
         ([fault(nodes=["n1"], disk_delay_ms=500)], False),
     ],
 )
@@ -125,3 +132,24 @@ def test_a_wait_makes_the_nodes_reread_their_faults_and_accepts_a_slowed_link() 
 
 def test_a_link_is_not_awaited_until_both_ends_know_each_other() -> None:
     assert check_links(snapshots({"reachable": False}, peers={}), LINKS[:1], 0) == ""
+
+
+@pytest.mark.parametrize(
+    "ignored",
+    [snapshots(None), snapshots({"reachable": False}, blocked="force-removal")],
+    ids=["not a member", "blocked"],
+)
+def test_an_ignored_link_does_not_end_the_check(ignored: dict[str, NodeSnapshot]) -> None:
+    assert check_links(ignored, [("n1", "n2"), ("n1", "n3")], 0) == "n3 is not responding"
+
+
+@pytest.mark.parametrize(("unanswered_ms", "reason"), [(1999, ""), (2001, "n1 cannot reach n2")])
+def test_a_wait_distrusts_only_the_probes_that_were_sent_before_it_began(
+    monkeypatch: pytest.MonkeyPatch, unanswered_ms: int, reason: str
+) -> None:
+    monkeypatch.setattr(link_recovery, "time", Mock(monotonic=iter((100.0, 102.0)).__next__))
+    nodes = Mock(names=("n1", "n2"))
+    query = nodes.connections.query_status
+    query.return_value = snapshots({"reachable": True, "unanswered_ms": unanswered_ms})
+    assert wait_for_links(nodes, lambda: LINKS, timeout_s=0) == reason
+    assert query.call_args.kwargs == {"timeout_s": RESPONSE_TIMEOUT_S}

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
+from functools import reduce
 from typing import Any
 
 import msgspec
@@ -118,3 +120,29 @@ def test_file_for_a_new_cluster_must_not_set_identity_fields(field: str) -> None
     new_config("shop", UpOptions(config=plain))
     with pytest.raises(ContradictionError, match="shopx" if field == "name" else field):
         new_config("shop", UpOptions(config=with_changed_field(plain, field)))
+
+
+@pytest.mark.parametrize(
+    "fields", [{"cluster_id"}, {"name", "made_at"}, {"cluster_id", "ports_chosen"}]
+)
+def test_error_lists_exactly_the_identity_fields_to_remove(fields: set[str]) -> None:
+    file = reduce(with_changed_field, fields, new_config("shop", UpOptions(nodes=3))[0])
+    with pytest.raises(ContradictionError) as caught:
+        new_config("shop", UpOptions(config=file))
+    message, hint = (
+        set(re.findall(r"\w+", text)) for text in (caught.value.message, caught.value.hint)
+    )
+    identity = {"name", "cluster_id", "former_clusters", "made_at", "ports_chosen"}
+    assert message & identity == hint & identity == fields
+    assert ("ports" in hint) == ("ports_chosen" in fields)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_error_names_the_cluster_and_every_rejected_change(count: int) -> None:
+    fields = ("cluster_id", "made_at", "linearizable")[:count]
+    file = reduce(with_changed_field, fields, CONFIG)
+    with pytest.raises(ContradictionError, match="'shop'") as caught:
+        check_contradictions(CONFIG, UpOptions(config=file), ephemeral=False)
+    message = caught.value.message
+    assert [message.count(field) for field in fields] == [1] * count
+    assert ("also differs" in message) == (count > 1)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kvctl.engine.lateness import describe_lateness, lateness_of, with_lateness
+from kvctl.engine.lateness import describe_lateness, find_lateness, lateness_of, with_lateness
 from kvctl.engine.reports import ClusterStatus
 from kvctl.metrics.exposition import _metric_families
 from kvctl_node.config import QuorumConfig
 from kvctl_node.membership.pace import Pace
 from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.ring.bypass import SlowNodes
 from tests.support.node_statuses import node_status
 
 NODES = ("n1", "n2", "n3", "n4", "n10")
@@ -33,6 +34,15 @@ def status_with(reports: dict[str, tuple[Pace, int]]) -> ClusterStatus:
     return with_lateness(status, TIMEOUT_MS)
 
 
+def slow_disks(**commit_ms: int) -> dict[str, NodeSnapshot]:
+    return {node: NodeSnapshot(commit_ms=duration) for node, duration in commit_ms.items()}
+
+
+def reported_by_n1(**peers: dict[str, object]) -> dict[str, NodeSnapshot]:
+    reports = {name: {"reachable": True, **report} for name, report in peers.items()}
+    return {"n1": msgspec.convert({"peers": reports}, NodeSnapshot)}
+
+
 def sentences(status: ClusterStatus) -> list[str]:
     return list(describe_lateness(lateness_of(status, TIMEOUT_MS), len(NODES)))
 
@@ -53,8 +63,8 @@ def test_a_peer_that_few_nodes_find_late_makes_only_their_links_late() -> None:
     links = [(link.nodes, link.round_trip_ms) for link in status.late_links]
     assert links == [(("n1", "n2"), 600), (("n1", "n10"), 1200)]
     assert sentences(status) == ["links n1<>n2, n1<>n10 are late: their round trips are up to 1.2s"]
-    one_link = status_with({"n2>n10": (LATE, 1200)})
-    assert sentences(one_link) == ["link n2<>n10 is late: its round trip is 1.2s"]
+    one_link = status_with({"n2>n10": (LATE, 9990)})
+    assert sentences(one_link) == ["link n2<>n10 is late: its round trip is 9.99s"]
 
 
 def test_a_link_is_not_blamed_while_one_of_its_ends_does_not_respond() -> None:
@@ -62,6 +72,52 @@ def test_a_link_is_not_blamed_while_one_of_its_ends_does_not_respond() -> None:
     nodes = tuple(node for node in status.nodes if node.id != "n2")
     lateness = lateness_of(msgspec.structs.replace(status, nodes=nodes), TIMEOUT_MS)
     assert (lateness.nodes, lateness.links) == ({}, {("n3", "n4"): 700})
+
+
+def test_nodes_with_slow_commits_are_late_on_their_own_evidence_and_in_natural_order() -> None:
+    nodes = find_lateness(slow_disks(n10=250, n1=5, n2=900), TIMEOUT_MS).nodes
+    assert list(nodes.items()) == [("n2", (TOO_LATE, 900, ())), ("n10", (LATE, 250, ()))]
+
+
+def test_a_node_that_has_not_committed_is_prompt_under_any_timeout() -> None:
+    assert not find_lateness({"n1": NodeSnapshot()}, replica_timeout_ms=1).nodes
+
+
+def test_a_report_without_a_round_trip_is_no_evidence() -> None:
+    snapshots = reported_by_n1(n2={"pace": "late"}, n3={"pace": Pace.PROMPT.label})
+    lateness = find_lateness(snapshots | {"n2": NodeSnapshot()}, TIMEOUT_MS)
+    assert (lateness.nodes, lateness.links) == ({}, {})
+
+
+def test_a_prompt_coordinator_finds_only_the_stragglers_too_late() -> None:
+    snapshots = reported_by_n1(n2={"lag": "straggler"}, n3={"lag": "catching up"})
+    lateness = find_lateness(snapshots | slow_disks(n2=900, n4=250), TIMEOUT_MS)
+    assert lateness.slow_nodes == SlowNodes(
+        late={"n2", "n4"}, too_late={"n2"}, stragglers={"n2"}, catching_up={"n2", "n3"}
+    )
+
+
+@pytest.mark.parametrize(
+    ("late", "node_count", "is_shared"), [(1, 1, False), (2, 4, False), (2, 3, True), (3, 5, True)]
+)
+def test_late_nodes_share_a_sentence_only_if_they_are_several_and_a_majority(
+    late: int, node_count: int, is_shared: bool
+) -> None:
+    snapshots = slow_disks(**dict(zip(NODES[:late], (9990, 600, 700), strict=False)))
+    first, *others = describe_lateness(find_lateness(snapshots, TIMEOUT_MS), node_count)
+    assert (f"{late} of {node_count} nodes" in first) == is_shared
+    assert " 9.99s" in first
+    assert len(others) == (0 if is_shared else late - 1)
+
+
+def test_the_metrics_report_slow_commits_that_no_peer_has_measured() -> None:
+    snapshots = slow_disks(n1=5, n2=900)
+    nodes = tuple(node_status(node, snapshot=snapshot) for node, snapshot in snapshots.items())
+    status = ClusterStatus(cluster="shop", quorum=QuorumConfig(2, 2, 2), epoch=1, nodes=nodes)
+    families = _metric_families(with_lateness(status, TIMEOUT_MS))
+    metrics = {name: dict(samples) for name, _, _, samples in families}
+    assert metrics["kvctl_node_late"] == {(("node", "n2"),): True}
+    assert metrics["kvctl_commit_seconds"] == {(("node", "n1"),): 0.005, (("node", "n2"),): 0.9}
 
 
 def test_the_metrics_report_each_measured_node_and_peer() -> None:

@@ -38,3 +38,13 @@ def test_the_command_reaches_the_running_environment(
     monkeypatch.setattr("shutil.which", programs.get)
     command = command.replace("PYTHON", "'/my env/bin/python'")
     assert install_hint("redis>=6", "lupa") == f"run `{command} 'redis>=6' lupa`"
+
+
+def test_outside_a_virtual_environment_the_command_names_the_interpreter(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(sys, "executable", "/usr/bin/python3.12")
+    monkeypatch.setattr(sys, "prefix", sys.base_prefix)
+    monkeypatch.setattr(install_hints, "find_spec", {"pip": object()}.get)
+    monkeypatch.setattr("shutil.which", {"pip": "/usr/bin/pip"}.get)
+    assert install_hint("lupa") == "run `/usr/bin/python3.12 -m pip install lupa`"

@@ -6,12 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.monitoring.status import _node_health
+from kvctl.cluster.monitoring import status
+from kvctl.cluster.monitoring.status import _node_health, run_health_check
 from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessState
 from kvctl_node.config import StorageConfig
 from kvctl_node.protocol.status import NodeSnapshot, StorageStats
+from tests.cli.stopped_cluster import make_cluster
 
 
 @pytest.mark.parametrize(
@@ -58,3 +60,19 @@ def test_degraded_node_is_up_with_a_reason(
         directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot, StorageConfig()
     )
     assert health == ("up", reason)
+
+
+def test_a_health_check_judges_commits_by_the_replica_timeout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    directory = make_cluster()
+    config = directory.load()
+    snapshots = {
+        "n1": NodeSnapshot(commit_ms=1),
+        "n2": NodeSnapshot(commit_ms=config.timing.replica_timeout_ms),
+    }
+    monkeypatch.setattr(status, "nodes_elsewhere", lambda *_: list(snapshots))
+    monkeypatch.setattr(status, "_query_nodes", lambda *_: (snapshots, {}, {}))
+    nodes = run_health_check(directory, config, ClusterRun(), timeout_s=1).nodes
+    assert {node.id: node.pace for node in nodes if node.pace} == {"n2": "too late"}

@@ -1,0 +1,40 @@
+"""Tests for what `kvctl config` says about reads that have no quorum."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.cluster.config.explain import explain
+from kvctl.cluster.config.quorum_overlap import describe_allow_stale
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+
+SLOPPY = QuorumConfig(3, 2, 2, mode="sloppy")
+STRICT = QuorumConfig(3, 2, 2, mode="strict")
+
+
+@pytest.mark.parametrize(
+    ("quorum", "options", "outcome"),
+    [
+        (STRICT, {"nodes": 4}, "reads for that key fail"),
+        (SLOPPY, {"nodes": 3}, "reads for that key fail"),
+        (SLOPPY, {"nodes": 4}, "fallback nodes"),
+        (SLOPPY, {}, "fallback nodes"),
+        (SLOPPY, {"nodes": 3, "allow_stale": True}, "possibly stale"),
+    ],
+)
+def test_the_outcome_of_a_read_depends_on_the_fallback_nodes_and_on_allow_stale(
+    quorum: QuorumConfig, options: dict, outcome: str
+) -> None:
+    texts = {guarantee.name: guarantee.text for guarantee in explain(quorum, **options).guarantees}
+    assert outcome in texts["reads_survive_a_failure"]
+
+
+@pytest.mark.parametrize(
+    ("quorum", "allow_stale", "effect"),
+    [(SLOPPY, False, "fails"), (STRICT, True, "applies only"), (SLOPPY, True, "outdated")],
+)
+def test_allow_stale_is_described_as_effective_only_where_it_applies(
+    quorum: QuorumConfig, allow_stale: bool, effect: str
+) -> None:
+    nodes = tuple(NodeSpec(name) for name in ("n1", "n2", "n3"))
+    assert effect in describe_allow_stale(ClusterConfig(nodes, quorum, allow_stale=allow_stale))
