@@ -58,12 +58,26 @@ def test_autoscale_status_says_how_to_lift_the_cpu_limit(kvctl, shop):
     [words] = command_words(kvctl("autoscale", "status").stderr)
     assert kvctl(*words).code == 0
     assert shop.load().autoscale.host_cpu_max == 0
+    assert kvctl("autoscale", "status").stderr == ""
+
+
+def test_the_cpu_limit_hint_needs_an_enabled_autoscaler_and_a_human_reader(kvctl, shop):
+    kvctl("autoscale", "on")
+    kvctl("config", "set", "autoscale.host_cpu_max=1")
+    write_state(shop, AutoscaleState(at_ms=1, is_held_by_cpu=True))
+    assert "host_cpu_max=0" in kvctl("autoscale", "status").stderr
+    assert kvctl("autoscale", "status", "--json").stderr == ""
+    kvctl("autoscale", "off")
+    write_state(shop, AutoscaleState(at_ms=1, is_held_by_cpu=True))
+    assert kvctl("autoscale", "status").stderr == ""
 
 
 @pytest.mark.parametrize(
     ("line", "hint"),
     [
         ("quit", "Ctrl-D"),
+        ("exit", "Ctrl-D"),
+        ("set members tags", "`get`"),
         ("shutdown", "put, get"),
         ("flushall", "put, get"),
         ("-o json flushall", "put, get"),

@@ -11,13 +11,18 @@ from msgspec.structs import replace
 
 from kvctl.bench import read_back
 from kvctl.bench.meter import Measurement
+from kvctl.bench.run_lock import marked_as_running
 from kvctl.bench.runner import BenchReport, aggregate
-from kvctl.bench.workload import WorkloadOptions
+from kvctl.bench.workload import WorkloadOptions, key_checksum
 from kvctl.cli.commands import bench
 from kvctl.cli.commands.schema import build_schema
+from kvctl.paths import ClusterDirectory
+from kvctl.processes.client_load import parse_rows
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.cli_run import Command
+from tests.cli.shown_lines import command_words
+from tests.support.simulated_store import SimulatedStore
 from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 
@@ -79,6 +84,7 @@ def test_a_preload_that_exceeds_the_rate_is_announced(
         ({"unchecked": 3, "unchecked_reason": "n3 is down"}, 7, "could not check 3 keys: n3 is"),
         ({"unchecked": 3, "errors": 1}, 1, "could not check 3 keys"),
         ({"unchecked": 3, "unreadable": 1}, 1, "could not check 3 keys"),
+        ({"wrong": 2, "errors": 2}, 1, "warning: 2 wrong responses"),
         ({"missed": 9}, 0, "9 scheduled requests"),
     ],
 )
@@ -207,3 +213,62 @@ def test_cleanup_of_an_external_store_needs_no_cluster(
     monkeypatch.setattr(bench, "LoadPublisher", Mock(side_effect=AssertionError("no dashboard")))
     outcome = kvctl("bench", "--cleanup", "--target=redis://store:1")
     assert (outcome.code, int(outcome.text)) == (0, 2)
+
+
+def test_cleanup_spares_user_data_and_running_benchmarks(
+    kvctl: Command, simulated: SimulatedStore
+) -> None:
+    for key in ("bench/a1/1/0", "bench/b2/1/0", "bench/c3/1/0"):
+        simulated.client.put(key, bytes(4) + key_checksum(key.encode()))
+    simulated.client.put("bench/a1/1/1", "the user's own value")
+    assert kvctl("bench", "--cleanup", "--run-id", "a1").text == "1\n"
+    with marked_as_running(0xB2):
+        outcome = kvctl("bench", "--cleanup")
+    assert simulated.stored_keys() == ["bench/a1/1/1", "bench/b2/1/0"]
+    [warning] = outcome.stderr.splitlines()
+    assert "bench/b2/" in warning and "running" in warning
+
+
+def test_cleanup_says_how_to_delete_counters_that_may_be_the_users_own(
+    kvctl: Command, simulated: SimulatedStore
+) -> None:
+    for index in (0, 1):
+        simulated.client.increment(f"bench/20250101/1/{index}", 1)
+    outcome = kvctl("bench", "--cleanup")
+    assert outcome.text == "0\n" and "bench/20250101/" in outcome.stderr
+    [words] = command_words(outcome.stderr)
+    assert (kvctl(*words).text, simulated.stored_keys()) == ("2\n", [])
+
+
+def test_cleanup_connects_to_the_chosen_store(kvctl: Command, short_run: list[str]) -> None:
+    assert kvctl("bench", "--cleanup", "--target=redis://store:1") == (0, b"0\n", "")
+
+
+def test_a_run_gets_its_options_and_publishes_to_the_clusters_log(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, shop: ClusterDirectory
+) -> None:
+    report_with(monkeypatch)
+    assert kvctl("bench", "--clients=2", "--yardstick", "--keep").stderr == ""
+    options = bench.run_bench.call_args.kwargs
+    assert (options["clients"], options["baseline"], options["keep"]) == (2, True, True)
+    assert isinstance(options["publisher"], bench.LoadPublisher)
+    *_, last = parse_rows(shop.client_load_path.read_bytes().splitlines())
+    assert (last.source, last.is_last) == ("bench", True)
+
+
+def test_an_unwritable_load_log_causes_only_a_warning(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, shop: ClusterDirectory
+) -> None:
+    report_with(monkeypatch)
+    shop.client_load_path.mkdir(parents=True)
+    outcome = kvctl("bench")
+    assert outcome.code == 0 and f"cannot write {shop.client_load_path}" in outcome.stderr
+    assert kvctl("bench", "--target=redis://store:1").stderr == ""
+
+
+def test_remarks_about_an_interval_stay_out_of_the_plain_rows(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, short_run: list[str]
+) -> None:
+    monkeypatch.setattr(bench, "interval_remarks", lambda interval: [f"{interval.wrong} remarks"])
+    outcome = kvctl(*short_run, "--interval=1h")
+    assert outcome.stderr == "0 remarks\n" and "remarks" not in outcome.text

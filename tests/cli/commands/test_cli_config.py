@@ -402,3 +402,8 @@ def test_an_editor_that_cannot_be_run_is_reported_with_the_variables_that_select
     assert command in outcome.error["message"] and "VISUAL" in outcome.error["hint"]
     assert "settings.conf" not in outcome.error["hint"], "there are no edits to keep"
     assert not list(editor.parent.glob("kvctl-*/settings.conf"))
+
+
+def test_check_derives_the_quorums_that_a_file_without_nodes_omits(kvctl: Command) -> None:
+    quorum = kvctl("config", "check", "-", "--json", stdin=b"[quorum]\nn = 5").document["quorum"]
+    assert (quorum["n"], quorum["r"], quorum["w"]) == (5, 3, 3)

@@ -109,6 +109,14 @@ def test_config_set_saves_the_setting_without_asking_the_nodes(kvctl: Command, s
         assert shop.load().allow_stale is value
 
 
+@pytest.mark.parametrize(("value", "state"), [("true", "on"), ("false", "off")])
+def test_config_describes_the_effect_of_the_setting(kvctl: Command, shop, value, state) -> None:
+    assert f"allow_stale is {state}:" in kvctl("config", "set", f"allow_stale={value}").stderr
+    explanation = kvctl("config", "explain", "-o", "table").text
+    assert ("allow_stale is on:" in explanation) == (state == "on")
+    assert "allow_stale" not in kvctl("config", "set", "autoscale.max=9").stderr
+
+
 @pytest.mark.parametrize("gateway", ["redis", "http"])
 def test_a_gateway_keeps_its_choice_until_a_flag_changes_it(
     kvctl: Command, shop, monkeypatch: pytest.MonkeyPatch, gateway: str

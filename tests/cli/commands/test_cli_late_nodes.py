@@ -1,0 +1,186 @@
+"""Tests of what `status`, `gossip` and `where` say about late nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from unittest.mock import Mock
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.cli.context import Invocation
+from kvctl.demos.command_executor import CommandResult, run_on_engine
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.lateness import with_lateness
+from kvctl.lab.engine.cluster import LabEngine
+from kvctl.lab.steps.session import Run
+from kvctl.lab.steps.settings import parse_settings
+from kvctl_node.protocol.status import PeerSnapshot
+
+PROMPT = PeerSnapshot(reachable=True, round_trip_ms=1, pace="prompt")
+LATE = PeerSnapshot(reachable=True, round_trip_ms=1000, pace="late")
+STRAGGLER = PeerSnapshot(reachable=True, round_trip_ms=30_000, pace="too late", lag="straggler")
+N2_IS_LATE = "n2 is late: n1, n3, n4, n5 measure a round trip of 1s"
+
+
+def cluster(*settings: str) -> LabEngine:
+    return LabEngine(Run(parse_settings(["partitions=16", "nodes=5", *settings]), ()))
+
+
+def measuring(engine: LabEngine, *, silent: Collection[str] = (), **peers: PeerSnapshot) -> None:
+    """Make every node report these measurements of its peers, and the `silent` ones nothing."""
+    status, views = engine.status(timeout_s=1), engine.gossip()
+    nodes = []
+    for node in status.nodes:
+        seen = {name: peers.get(name, PROMPT) for name in engine.config.names if name != node.id}
+        snapshot = None if node.id in silent else replace(node.snapshot, peers=seen)
+        nodes.append(replace(node, snapshot=snapshot))
+        for name in seen.keys() & peers.keys():
+            views[node.id][name] = replace(
+                views[node.id][name], pace=seen[name].pace, round_trip_ms=seen[name].round_trip_ms
+            )
+    timeout_ms = engine.config.timing.replica_timeout_ms
+    report = with_lateness(replace(status, nodes=tuple(nodes)), timeout_ms)
+
+    def check_health(*, timeout_s: float) -> object:
+        assert timeout_s > 0
+        return report
+
+    engine.status = check_health
+    engine.gossip = lambda **_: {name: row for name, row in views.items() if name not in silent}
+
+
+def kvctl(engine: LabEngine, *words: str) -> CommandResult:
+    result = run_on_engine(engine, words, b"")
+    assert result.code == 0, result.stderr
+    return result
+
+
+def bypasses(engine: LabEngine, *keys: str) -> dict[str, str]:
+    """Return the fallback nodes that `where` names for each bypassed replica."""
+    notes = [line for line in kvctl(engine, "where", *keys).stderr.splitlines() if "bypass" in line]
+    return {note.split()[0]: note.rpartition(" use ")[2] for note in notes}
+
+
+def nodes_of(engine: LabEngine, key: str) -> list[str]:
+    place = engine.ring(timeout_s=1).locate(key.encode(), ())
+    return [*place.primaries, *place.fallbacks]
+
+
+def test_status_marks_a_late_node_only_for_a_human_reader() -> None:
+    measuring(engine := cluster(), n2=LATE)
+    table = kvctl(engine, "status")
+    assert [row.split()[0] for row in table.stdout.splitlines() if b"up (late)" in row] == [b"n2"]
+    assert table.stdout.count(b"(") == 1
+    assert N2_IS_LATE in table.stderr
+    rows = kvctl(engine, "status", "-o", "plain").stdout.splitlines()
+    assert [row.split(b"\t")[1] for row in rows] == [b"up"] * 5
+
+
+@pytest.mark.parametrize("command", ["status", "gossip"])
+def test_a_majority_of_late_nodes_shares_a_note(command: str) -> None:
+    measuring(engine := cluster(), n1=LATE, n2=LATE, n3=LATE)
+    assert "3 of 5 nodes are late" in kvctl(engine, command).stderr
+
+
+def test_gossip_shows_the_round_trip_of_a_late_peer_and_blames_the_node() -> None:
+    measuring(engine := cluster(), n2=STRAGGLER)
+    assert kvctl(engine, "gossip").stdout.count(b"up (late 30s)") == 4
+    measuring(engine := cluster(), n2=LATE)
+    assert kvctl(engine, "gossip").stderr == f"{N2_IS_LATE}\n"
+    plain = kvctl(engine, "gossip", "-o", "plain")
+    assert plain.stdout.splitlines()[0] == b"n1\tup\tup (late 1s)\tup\tup\tup"
+    assert plain.stderr == ""
+
+
+def test_a_heartbeat_counter_is_followed_by_any_state_other_than_up_and_prompt() -> None:
+    engine = cluster()
+    up = replace(engine.gossip()["n1"]["n2"], heartbeat=7, via="", age_ms=4000)
+    late = replace(up, pace="late", round_trip_ms=1000)
+    row = {
+        "n1": up,
+        "n2": late,
+        "n3": replace(late, via="n2"),
+        "n4": replace(late, state="suspect"),
+        "n5": replace(late, pace=""),
+    }
+    engine.gossip = lambda **_: {"n1": row}
+
+    def cells(*options: str) -> list[str]:
+        return kvctl(engine, "gossip", "-o", "plain", *options).stdout.decode().strip().split("\t")
+
+    assert cells("--heartbeats")[1:] == [
+        "7",
+        "7 (late 1s)",
+        "7 via n2 (late 1s)",
+        "7 (suspect)",
+        "7",
+    ]
+    assert cells()[1:] == ["up", "up (late 1s)", "up (late 1s)", "suspect 4s", "up"]
+
+
+@pytest.mark.parametrize("words", [("gossip",), ("where", "k")])
+def test_a_prompt_cluster_gets_no_note_and_no_health_check(words: tuple[str, ...]) -> None:
+    engine = cluster()
+    engine.status = Mock(side_effect=AssertionError)
+    assert kvctl(engine, *words).stderr == ""
+
+
+def test_where_names_the_fallback_node_that_replaces_a_straggler() -> None:
+    engine = cluster()
+    primary, _, _, fallback, _ = nodes_of(engine, "k")
+    measuring(engine, **{primary: STRAGGLER})
+    assert bypasses(engine, "k") == {primary: fallback}
+    assert f"{primary} is too late: " in kvctl(engine, "where", "k").stderr
+    assert kvctl(engine, "where", "k", "-o", "plain").stderr == ""
+
+
+def test_where_lists_the_fallback_nodes_of_all_keys_except_linearizable_ones() -> None:
+    measuring(engine := cluster("linearizable=lock"), n2=STRAGGLER)
+    keys, locks = ([f"{prefix}{number}" for number in range(12)] for prefix in ("k", "lock"))
+    fallbacks = {nodes[3] for key in keys if "n2" in (nodes := nodes_of(engine, key))[:3]}
+    assert len(fallbacks) > 1
+    assert bypasses(engine, *locks) == {}
+    assert bypasses(engine, *locks, *keys) == {"n2": ", ".join(sorted(fallbacks))}
+
+
+@pytest.mark.parametrize(
+    ("mode", "position", "pace"),
+    [("strict", 0, STRAGGLER), ("sloppy", 0, LATE), ("sloppy", 3, STRAGGLER)],
+    ids=["strict mode", "not a straggler", "not a primary"],
+)
+def test_where_reports_no_bypass_that_requests_would_not_make(mode, position, pace) -> None:
+    engine = cluster(f"mode={mode}")
+    measuring(engine, **{nodes_of(engine, "k")[position]: pace})
+    assert bypasses(engine, "k") == {}
+
+
+def test_where_tells_an_unreachable_replica_from_a_straggler_that_misses_the_poll() -> None:
+    engine = cluster()
+    straggler, absent, _, _, second_fallback = nodes_of(engine, "k")
+    measuring(engine, silent=(straggler, absent), **{straggler: STRAGGLER})
+    assert bypasses(engine, "k") == {straggler: second_fallback}
+    assert (
+        f"--without {','.join(sorted([straggler, absent]))}`" in kvctl(engine, "where", "k").stderr
+    )
+
+
+def test_where_does_not_bypass_the_only_replica_in_a_data_center() -> None:
+    engine = cluster("dc=aaabb", "replicas.a=2", "replicas.b=1", "n=3", "r=2", "w=2")
+    [only] = {"n4", "n5"}.intersection(nodes_of(engine, "k")[:3])
+    measuring(engine, **{only: STRAGGLER})
+    assert bypasses(engine, "k") == {}
+
+
+@pytest.mark.parametrize(("state", "is_late"), [({}, False), ({"n2": LATE}, True)])
+@pytest.mark.parametrize("mode", ["sloppy", "strict"])
+def test_gossip_explains_lateness_and_bypasses_only_where_they_apply(
+    monkeypatch: pytest.MonkeyPatch, mode: str, state: dict[str, PeerSnapshot], is_late: bool
+) -> None:
+    measuring(engine := cluster(f"mode={mode}"), **state)
+    engine.capabilities |= {Capability.EXPLAIN}
+    monkeypatch.setattr(Invocation, "builtin", Mock())
+    monkeypatch.setattr("kvctl.cli.commands.gossip.read_suspicion_events", Mock(return_value={}))
+    text = kvctl(engine, "gossip", "--explain").stderr
+    assert ("replica timeout" in text) == is_late
+    assert ("straggler" in text) == (is_late and mode == "sloppy")
