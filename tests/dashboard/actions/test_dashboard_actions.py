@@ -12,12 +12,14 @@ from msgspec.structs import replace
 from textual.widgets import Button
 
 from kvctl.analysis.cluster_view.observation import Observation
-from kvctl.dashboard.actions.members import add_node
+from kvctl.client.outcome import failure_error
+from kvctl.dashboard.actions.members import add_node, decommission
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.engine.change_request import MembershipChange
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
+from kvctl_node.protocol.client_messages import Failed, FailureCause
 from tests.dashboard.dashboard_pilot import (
     NAMES,
     NOW_MS,
@@ -261,3 +263,13 @@ def test_an_action_that_cannot_write_a_file_is_reported() -> None:
         await dashboard.play(("K", None, "n1.log: No space left on device"))
 
     run_dashboard(scenario, *busy_cluster())
+
+
+@pytest.mark.parametrize("cause", [FailureCause.LEAVING_NODE_STOPPED, 0])
+def test_a_refused_decommission_suggests_a_start_only_if_the_node_is_stopped(cause: int) -> None:
+    cluster = FakeCluster()
+    failed = Failed(id=1, kind=FailureKind.UNAVAILABLE, message="cannot plan", cause=cause)
+    cluster.error = failure_error(failed, "the node's hint")
+    with pytest.raises(UnavailableError) as refused:
+        decommission("n4").perform(cluster)
+    assert ("`:start n4`" if cause else "the node's hint") in refused.value.hint

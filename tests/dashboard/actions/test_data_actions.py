@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.client import Client
@@ -73,6 +74,28 @@ def test_prompt_reports_what_it_read_and_wrote(store: SimulatedStore) -> None:
     run("del k")
     assert store.values("k") == []
     assert "hello" not in run("get k")
+
+
+@pytest.mark.parametrize("allow_stale", [False, True])
+def test_prompt_reads_a_stale_value_only_if_the_flag_or_the_cluster_allows_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, allow_stale: bool
+) -> None:
+    config = replace(CONFIG, allow_stale=allow_stale)
+    monkeypatch.setattr("tests.support.simulated_store.CONFIG", config)
+    with simulated_store(tmp_path) as store:
+
+        def get(*flags: str) -> str:
+            return resolve_command(VIEW, "get", "k", *flags).perform(store.engine).message
+
+        store.client.put("k", "alice", w="all")
+        assert get() == "k: alice"
+        store.stop("n1", "n2")
+        if not allow_stale:
+            with pytest.raises(UnavailableError) as refused:
+                get()
+            assert "--allow-stale" in refused.value.hint.split()
+        message = get() if allow_stale else get("--allow-stale")
+        assert "alice" in message and "may be stale" in message and "n1, n2" in message
 
 
 def test_prompt_stores_an_empty_value_instead_of_deleting_the_key(store: SimulatedStore) -> None:

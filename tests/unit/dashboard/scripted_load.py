@@ -23,6 +23,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     cluster_observation,
     no_response,
     node_response,
+    put_observation,
     view_after,
 )
 
@@ -127,3 +128,14 @@ def outage() -> ScriptedLoad:
     load.operator("killed", "n2").run(10, n1=served(150), n3=served(150))
     load.operator("killed", "n3").run(10, n1=REJECTING)
     return load.operator("started", "n2", "n3").run(5, n1=SERVING, n2=SERVING, n3=SERVING)
+
+
+def estimated(*outcomes: str) -> ScriptedLoad:
+    """Return a second in which n1, of an older release, sampled `outcomes` among 300 requests."""
+    load = ScriptedLoad()
+    load.observations[1:] = [node_response("n1", load.now_ms)]
+    load.now_ms += 1000
+    rows = tuple(replace(put_observation("k", load.now_ms), outcome=name) for name in outcomes)
+    response = node_response("n1", load.now_ms)
+    load.observations.append(replace(response, operations=rows, answered=300))
+    return load

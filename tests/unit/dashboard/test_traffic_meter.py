@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from types import SimpleNamespace
 
@@ -70,3 +71,17 @@ def test_a_request_in_flight_is_waiting_and_delays_the_end(clock: Clock) -> None
     clock.now_s += 10
     after = meter.snapshot()
     assert (after.phase, after.elapsed_s, after.reads) == (Phase.ENDED, 3, 1)
+
+
+def test_each_thread_times_its_own_request(clock: Clock) -> None:
+    meter = TrafficMeter()
+
+    def slow_request() -> Outcome:
+        clock.now_s += 2
+        with ThreadPoolExecutor(1) as executor:
+            other = executor.submit(meter.measure, "get", partial(clock.respond, 1, Outcome.OK))
+        return other.result()
+
+    meter.measure("put", slow_request)
+    totals = meter.snapshot().since(Snapshot())
+    assert (totals.p50_ms, totals.max_ms) == pytest.approx((1000, 3000), rel=0.05)

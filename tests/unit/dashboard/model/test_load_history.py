@@ -147,7 +147,7 @@ def test_successes_without_a_histogram_have_no_latency() -> None:
 
 
 def test_the_window_covers_requests_that_only_the_clients_reported() -> None:
-    load = ScriptedLoad().clients(a=HEALTHY).run(50, n1=IDLE)
+    load = ScriptedLoad().clients(a=HEALTHY).run(50, n1=IDLE, n2=IDLE, n3=IDLE)
     assert load.context().load_window.span_ms == 60_000
 
 

@@ -100,6 +100,36 @@ def test_the_row_of_repeated_stalls_absorbs_their_outages_except_the_first_verdi
     ]
 
 
+@pytest.mark.parametrize(("stalls_s", "row_count"), [([3], 3), ([3, 9], 1)])
+def test_a_single_stall_absorbs_no_outage(stalls_s: list[int], row_count: int) -> None:
+    history = History()
+    history.add("n1", 3, "member_suspected", member="n2", because="silent")
+    history.add("n1", 4, "member_alive", member="n2")
+    for at_s in stalls_s:
+        history.add("n2", at_s, "was_stalled", stalled_ms=3000)
+    assert len(rows(history)) == row_count
+
+
+def test_repeated_stalls_absorb_only_an_outage_together_with_its_recovery() -> None:
+    history = History()
+    for at_s in range(0, 40, 8):
+        history.add("n2", at_s, "was_stalled", stalled_ms=3000)
+    history.add("n1", 2, "member_suspected", member="n2", because="silent")
+    history.add("n3", 15, "member_suspected", member="n2", because="silent")
+    history.add("n3", 17, "member_alive", member="n2")
+    history.add("n4", 30, "member_alive", member="n2")
+    assert [at_s for at_s, _ in rows(history)] == [0, 2, 30]
+
+
+def test_failed_attempts_are_minor_only_beside_the_clients_row() -> None:
+    history = History()
+    history.fail("n1", 1, 2, rejected=9)
+    assert [row.is_minor for row in folded_rows(history.events)] == [False]
+    load = LoadSample(to_ms(1), to_ms(1) + 300, RequestCounts(rejected=3))
+    clients, cause = folded_rows(history.events, [Incident(load, clients="T")])
+    assert clients.text == "3 requests from T failed in 1s" and cause.is_minor
+
+
 def test_the_backlog_of_a_pause_is_a_minor_row() -> None:
     history = History()
     history.add("n1", 20, "was_stalled", stalled_ms=15_000)

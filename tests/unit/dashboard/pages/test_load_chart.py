@@ -16,6 +16,7 @@ from tests.unit.dashboard.scripted_load import (
     SERVING,
     SETUP,
     ScriptedLoad,
+    estimated,
     outage,
     served,
 )
@@ -120,3 +121,40 @@ def test_a_preload_sets_no_scale() -> None:
         lines = [line.plain for line in chart_lines(context, (55, 9), node)]
         scales = [line.split()[0] for line in lines if "s ┤" in line]
         assert scales == ["200/s", "2ms" if node else "3ms"]
+
+
+def test_a_node_has_a_chart_of_its_own_responses() -> None:
+    context = ScriptedLoad().clients(a=HEALTHY).run(5, n1=served(70), n2=served(30)).context()
+    assert " 30/s ok" in "".join(line.plain for line in chart_lines(context, (55, 9), "n2"))
+
+
+def test_the_legends_say_that_the_clients_figures_are_of_requests() -> None:
+    lines = chart(ScriptedLoad().clients(a=HEALTHY).run(5, n1=SERVING).context(), height=30)
+    legends = [line[39:] for line in lines if "└" not in line and line[39:]]
+    assert legends[:2] == ["100/s ok", "requests"] and legends[-1] == "ok, end to end"
+    lines = chart(ScriptedLoad().clients(a={"rejected": 9}).run(5).context(), height=30)
+    assert "".join(lines).count("requests") == 2
+
+
+def test_estimates_are_marked() -> None:
+    text = "".join(chart(estimated("ok", "unavailable").context()))
+    assert "~299/s ok" in text and "~1 rejected" in text
+
+
+def test_failures_that_outnumber_the_successes_have_a_scale_that_covers_them() -> None:
+    lines = chart(ScriptedLoad().run(5, n1=served(5), n2=REJECTING).context())
+    assert [line.split()[0] for line in lines if "/s ┤" in line] == ["6/s", "400/s"]
+
+
+def test_only_a_rate_that_lacks_a_workload_is_a_lower_bound() -> None:
+    in_cleanup = ScriptedLoad().clients(a=HEALTHY, b=HEALTHY).run(5, n1=SERVING)
+    in_cleanup.clients(a=HEALTHY, b=SETUP).run(1, n1=SERVING).clients(a=HEALTHY)
+    alone = ScriptedLoad().clients(a=HEALTHY).run(5, n1=SERVING).clients()
+    for load in (in_cleanup, alone):
+        assert "or more" not in "".join(chart(load.run(5, n1=IDLE).context()))
+
+
+def test_a_low_chart_has_a_line_for_each_plot_whose_top_is_labeled_unless_it_is_empty() -> None:
+    load = ScriptedLoad().clients(a={"rejected": 9, "unknown": 1, "wrong": 1})
+    context = load.run(3, n1=IDLE, n2=IDLE, n3=IDLE).context()
+    assert [line[:8].strip() for line in chart(context, height=5)] == ["0 ┤", "20/s ┤", "0 ┤", "└"]
