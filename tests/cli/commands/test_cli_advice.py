@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.cli.commands.batch_line import ALLOWED_COMMANDS, FOREIGN_COMMANDS
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.state.autoscale import AutoscaleState, write_state
 from tests.cli.shown_lines import command_words
 
@@ -102,3 +105,17 @@ def test_a_batch_can_run_the_equivalents_of_foreign_commands(kvctl, simulated):
         suggested = re.findall(r"`(?:kvctl )?([^`]+)`", result.stderr)
         assert suggested, name
         assert all(command.startswith(ALLOWED_COMMANDS) for command in suggested), name
+
+
+@pytest.mark.parametrize(("word", "state"), [("hold", "off"), ("release", "on")])
+def test_repair_takes_hold_and_release_for_a_guess_unless_they_name_a_node(
+    kvctl, shop, monkeypatch, word, state
+):
+    repair = Mock(return_value=())
+    monkeypatch.setattr(BuiltinEngine, "repair", repair)
+    assert f"background repair {state}," in kvctl("repair", word).stderr
+    config = shop.load()
+    shop.save(replace(config, nodes=(replace(config.nodes[0], name=word), *config.nodes[1:])))
+    kvctl("repair", word)
+    kvctl("repair", "dc:a")
+    assert [call.args for call in repair.call_args_list] == [(word,), ("dc:a",)]

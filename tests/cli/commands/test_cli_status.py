@@ -12,6 +12,8 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.lab.engine.cluster import LabEngine
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import parse_settings
+from kvctl.schemas.cluster import UnavailableKeyspace
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 
 
@@ -123,3 +125,45 @@ def test_only_the_check_mentions_a_ring_that_cannot_be_fetched() -> None:
     assert (status(engine).stderr, availability(engine)) == ("", None)
     checked = status(engine, "--check-quorum")
     assert (checked.code, checked.stderr) == (1, "warning: cannot fetch the ring: no response\n")
+
+
+def test_the_check_examines_the_ring_of_a_cluster_that_looks_healthy() -> None:
+    engine = cluster()
+    engine.ring = Mock(side_effect=ClusterUnreachableError("no response"))
+    assert status(engine, "--check-quorum").code == 1
+
+
+def test_an_unexpected_error_about_the_ring_fails_only_the_check() -> None:
+    engine = cluster("crash n1")
+    engine.ring = Mock(side_effect=InvalidRequestError("unknown request"))
+    assert (status(engine).code, status(engine, "--check-quorum").code) == (0, 2)
+
+
+def test_only_the_check_waits_longer_for_the_ring_than_for_the_nodes() -> None:
+    engine = cluster("crash n1")
+    engine.ring, engine.status = Mock(wraps=engine.ring), Mock(wraps=engine.status)
+
+    def timeouts_s(*options: str) -> list[float]:
+        status(engine, *options)
+        return [query.call_args.kwargs["timeout_s"] for query in (engine.status, engine.ring)]
+
+    assert timeouts_s() == [1, 1]
+    assert timeouts_s("--check-quorum") == [1, 5]
+    assert timeouts_s("--timeout", "3s") == [3, 3]
+
+
+OUTAGE = UnavailableKeyspace(
+    keyspace="shop", replication_factor=1, no_quorum=0.3, no_replica=0.3, unreachable=("n1",)
+)
+
+
+@pytest.mark.parametrize(
+    ("crashed", "outages", "code"),
+    [("n1", (OUTAGE,), 1), ("n1 n2", (), 0), ("n1 n2 n3", (), 1)],
+)
+def test_an_engine_that_reports_its_own_outages_decides_the_check(
+    crashed: str, outages: tuple[UnavailableKeyspace, ...], code: int
+) -> None:
+    engine = cluster(*(f"crash {name}" for name in crashed.split()))
+    engine.status = Mock(return_value=replace(engine.status(timeout_s=1), unavailable=outages))
+    assert (status(engine, "--check-quorum").code, availability(engine)) == (code, None)

@@ -17,6 +17,7 @@ from kvctl.transfer.backup import write_backup
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
+from tests.cli.shown_lines import command_words
 from tests.support.simulated_store import CONFIG, SimulatedStore
 
 
@@ -54,6 +55,31 @@ def test_resolve_stores_a_value_argument_unless_it_is_ambiguous(
     assert simulated.values("cart") == [b"eggs", b"milk"]
     assert kvctl("resolve", "cart", "both").code == 0
     assert simulated.values("cart") == [b"both"]
+
+
+def test_resolve_suggests_picking_the_version_that_a_value_argument_names(
+    kvctl: Command, store: FakeClient
+) -> None:
+    store.objects["cart"] = stored_object(b"eggs", b"milk", actor="alpha#1")
+    error = kvctl("resolve", "cart", "alpha:2", "--json").error
+    assert error["code"] == 2 and "'alpha:2'" in error["message"]
+    assert list(command_words(error["hint"])) == [["resolve", "cart", "--pick", "alpha:2"]]
+
+
+@pytest.mark.parametrize(
+    ("words", "problem", "advice"),
+    [
+        (["-"], "standard input", "--merge"),
+        (["both", "--value", "b"], "--value", "xargs"),
+        (["basket"], "'basket'", "xargs"),
+    ],
+)
+def test_resolve_explains_why_it_rejects_a_value_argument(
+    kvctl: Command, store: FakeClient, words: list[str], problem: str, advice: str
+) -> None:
+    store.objects["cart"] = store.objects["basket"] = stored_object(b"eggs", b"milk")
+    error = kvctl("resolve", "cart", *words, "--json").error
+    assert problem in error["message"] and advice in error["hint"]
 
 
 def test_resolve_does_not_store_a_second_conflicting_key_as_the_value(

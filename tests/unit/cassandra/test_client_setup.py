@@ -13,9 +13,10 @@ from cassandra import InvalidRequest, OperationTimedOut
 
 from kvctl.cassandra.client import CassandraClient
 from kvctl.cassandra.connection import Connection
+from kvctl.cassandra.engine import CassandraEngine
 from kvctl.client.operations import PUT
 from kvctl.text.store_url import parse_url
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import InvalidRequestError, UnavailableError
 from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
 
 HOSTS = [Mock(endpoint=Mock(address=f"127.0.0.{number}", port=9042)) for number in (1, 2, 3)]
@@ -59,3 +60,15 @@ def test_a_write_that_is_acknowledged_while_the_client_closes_succeeds(
     client.close()
     rows = Mock(response_future=Mock(coordinator_host=HOSTS[1]))
     assert request.result(rows).coordinator == "127.0.0.2"
+
+
+def test_an_unknown_node_is_reported_with_the_known_ones(session: Mock) -> None:
+    connection = Connection(parse_url("cassandra://127.0.0.1"), lambda *_: None)
+    with pytest.raises(InvalidRequestError, match="'n9'") as raised:
+        connection.host("n9")
+    assert raised.value.rejected == "n9" and "127.0.0.3" in raised.value.hint
+
+
+def test_stale_reads_are_rejected_before_connecting() -> None:
+    with pytest.raises(InvalidRequestError, match="allow_stale"):
+        CassandraEngine.connect(Mock(spec=[]), timeout_s=1, allow_stale=True)

@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from kvctl.cassandra.local import network
+from kvctl.cassandra.local import network, readiness
 from kvctl.cassandra.local.engine import LocalCassandraEngine
 from kvctl.cassandra.local.network import ProxiedNetwork
 from tests.unit.cluster.test_link_recovery import fault
@@ -89,3 +89,12 @@ def test_resume_waits_for_the_resumed_nodes(nodes: Nodes, monkeypatch: pytest.Mo
     assert LocalCassandraEngine.resume(engine, "n2", "n3") == ("n2",)
     set_paused.assert_called_once_with(nodes.cluster, ("n2", "n3"), paused=False)
     wait.assert_called_once_with(("n2",))
+
+
+def test_nodes_are_ready_only_once_their_links_are_usable(
+    nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(readiness, "is_serving", lambda *_: True)
+    monkeypatch.setattr(readiness, "_accepts", lambda _: True)
+    reasons = [readiness.unready_reason(nodes.cluster, [name]) for name in NODES]
+    assert reasons == [DOWN, DOWN, None]

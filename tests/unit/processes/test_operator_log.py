@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import fcntl
 from pathlib import Path
 from unittest import mock
 
 import pytest
 
-from kvctl.engine.operator_events import OperatorAction
+from kvctl.engine.operator_events import OperatorAction, healed_event
 from kvctl.processes import discovery, operator_log, supervisor
 from kvctl.processes.log_tail import read_lines
-from kvctl_node.protocol.events import read_event
+from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.link_fault import LinkFault
 
 
 def test_numbers_continue_across_rotations_and_torn_lines(
@@ -58,3 +60,24 @@ def test_each_event_names_its_node_and_whether_a_timer_caused_it(tmp_path: Path)
         OperatorAction.KILL.event(name, at_ms=7, seq=seq, scheduled=True)
         for seq, name in enumerate("ab", 1)
     ]
+
+
+def test_healed_faults_continue_the_numbers_of_actions(tmp_path: Path) -> None:
+    path, fault = tmp_path / "operator.jsonl", LinkFault(id="f1", kind="link", links=())
+    operator_log.append_action(path, OperatorAction.KILL, ["a"], at_ms=7, scheduled=False)
+    operator_log.append_healed(path, [("a", fault), ("b", fault)], at_ms=8)
+    assert list(map(read_event, read_lines(path)))[1:] == [
+        healed_event(name, fault, at_ms=8, seq=seq) for seq, name in enumerate("ab", 2)
+    ]
+
+
+def test_a_writer_excludes_others_while_it_numbers_its_events(tmp_path: Path) -> None:
+    path = tmp_path / "operator.jsonl"
+
+    def event(name: str, **fields: object) -> NodeEvent:
+        with path.open("rb") as other, pytest.raises(BlockingIOError):
+            fcntl.flock(other, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        return OperatorAction.KILL.event(name, **fields)
+
+    operator_log.append_action(path, mock.Mock(event=event), ["a"], at_ms=7, scheduled=False)
+    assert len(list(read_lines(path))) == 1

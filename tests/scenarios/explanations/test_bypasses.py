@@ -1,0 +1,26 @@
+"""What explanations say about a request that bypasses a straggler."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.scenarios.explanations.explained_cluster import KEY, ExplainedCluster
+from tests.scenarios.requests.pinned_paces import PinnedCluster
+
+
+class BypassingCluster(ExplainedCluster, PinnedCluster):
+    """Five nodes, among which n1 coordinates the requests."""
+
+
+@pytest.mark.parametrize("is_bypassing", [False, True])
+def test_a_read_explains_whom_it_bypassed_and_awaited(is_bypassing: bool) -> None:
+    cluster = BypassingCluster()
+    preference = cluster.ring.preference_list(cluster.ring.partition_of(KEY))
+    straggler, *awaited = sorted({*preference.primaries} - {"n1"})
+    cluster.write("n1", "old", w=3)
+    if is_bypassing:
+        cluster.make_stragglers(straggler)
+    read = cluster.read("n1")
+    assert ("responding to n1 too late" in read.rows[straggler][1]) == is_bypassing
+    assert (f"had to wait for {' and '.join(awaited)}," in read.prose) == is_bypassing
+    assert (f"or on fallback node {preference.fallbacks[-1]}." in read.prose) == is_bypassing
