@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from kvctl.sim.network import LinkQuality
 from kvctl_node.errors import UnavailableError
+from kvctl_node.membership.disk_probe import TEST_INTERVAL_S, DiskProbe
+from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import FailureCause
 from kvctl_node.protocol.peer_messages import Lag, Ping, PingAck
 from tests.scenarios.requests.pinned_paces import LATE_S, PinnedCluster
@@ -171,3 +175,25 @@ def test_idle_node_probes_each_prompt_peer_only_once_per_round():
     cluster.tap = note_probe
     cluster.run_for(3)
     assert len(probes) == 3
+
+
+@pytest.mark.parametrize(
+    ("commits_s", "test_commits"), [((0.0, 0.5), 1), ((0.5, 0.0), 0), ((0.0, 0.0), 0)]
+)
+def test_disk_is_tested_after_an_interval_if_its_last_commit_was_slow(commits_s, test_commits):
+    parts = PinnedCluster(4).node("n1").parts
+    storage = Mock(commit_durations_s=commits_s)
+    probe = DiskProbe(storage, parts.ring, parts.membership.liveness)
+    for now_s in (0.0, TEST_INTERVAL_S - 1):
+        probe.on_round(Instant(now_s, 0))
+    assert not storage.sync.called
+    probe.on_round(Instant(TEST_INTERVAL_S, 0))
+    assert storage.sync.call_count == test_commits
+
+
+def test_cluster_is_not_clean_while_a_node_may_have_stray_records(monkeypatch):
+    cluster = PinnedCluster(2, r=1, w=1)
+    parts = cluster.node("n1").parts
+    assert cluster.run_until(lambda: parts.membership.is_cluster_clean, 10)
+    monkeypatch.setattr(type(parts.stray_cleanup), "is_clean", False)
+    assert cluster.run_until(lambda: not parts.membership.is_cluster_clean, 3)

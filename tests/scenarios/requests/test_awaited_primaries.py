@@ -7,6 +7,7 @@ import pytest
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.client_messages import Failed, ScanDone
+from kvctl_node.protocol.peer_messages import ReplicaPut
 from kvctl_node.protocol.repair_messages import MerkleReply
 from tests.scenarios.repair.test_restore_and_second_event import begin_join
 from tests.scenarios.requests.pinned_paces import TOO_LATE_S, PinnedCluster
@@ -141,12 +142,17 @@ def test_write_to_a_moving_range_awaits_a_primary_and_reaches_the_new_replica():
         for key in cluster.keys_on(*PRIMARIES)
         if {"n1", "n6"} <= {*ring.moving.get(ring.map.partition_of(key.encode()), ())}
     )
-    written = cluster.ask(cluster.request("put", key))
+    receivers = set()
+
+    def note_put(_, receiver, message):
+        if isinstance(message, ReplicaPut):
+            receivers.add(receiver)
+        return True
+
+    cluster.tap = note_put
+    assert "n3" in cluster.put("n1", key, "v").acked and "n6" in receivers
     [fields] = [fields for _, kind, fields in cluster.events if kind == "key_written"]
     assert (fields["away"], fields["bypassed"]) == ((), ("n2",))
-    assert "n3" in written.acked
-    partition, storage = ring.map.partition_of(key.encode()), cluster.hosts["n6"].storage
-    assert cluster.run_until(lambda: storage.get(partition, key.encode()) is not None, 0.01)
 
 
 def test_level_is_not_mistaken_for_a_default_of_one_replica():

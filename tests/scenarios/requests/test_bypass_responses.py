@@ -199,7 +199,8 @@ def test_timeout_blames_the_coordinator_if_most_peers_are_late(late_peers, fast_
     key = next(cluster.keys_on(*PRIMARIES))
     cluster.report(*late_peers, round_trip_s=LATE_S, fast_peers=fast_peers)
     cluster.report("n2", round_trip_s=TOO_LATE_S, fast_peers=fast_peers)
-    assert "is slow" not in cluster.get("n1", key, r=9).message
+    cluster.node("n2").parts.authority.mark_unverified(key.encode())
+    assert cluster.get("n1", key, r=3).message.startswith("read quorum"), "no timeout"
     cluster.tap = lambda _, __, message: not isinstance(message, ReplicaGet)
     message = cluster.get("n1", key).message
     assert message.startswith(f"coordinator n1 is slow ({evidence})" if evidence else "read quorum")

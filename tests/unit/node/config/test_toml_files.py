@@ -50,3 +50,12 @@ def test_a_long_dotted_key_is_rejected_before_it_is_parsed(line, part):
 def test_dots_outside_keys_are_not_limited(value):
     text = f"x = {value.format('a.' * 100)}\ny = {[0.5] * 100}"
     assert read_toml(text.encode(), dict).keys() == {"x", "y"}
+
+
+@pytest.mark.parametrize(
+    ("text", "toml"), [(b"level = ]", True), (b"level = a\nb", False), (b'{"level": \n\x0b', False)]
+)
+def test_syntax_error_without_a_bare_word_gets_no_advice_on_quotes(text, toml):
+    with pytest.raises(ConfigError, match="not a valid configuration") as caught:
+        parse_config(text, toml=toml, source="f")
+    assert "instead of" not in caught.value.message

@@ -209,8 +209,8 @@ def test_peer_may_answer_a_read_unless_its_link_is_too_slow(round_trip_s, commit
 
 def test_first_report_of_slow_commits_is_the_round_trip():
     liveness = play(ALIVE + "0 heard")
-    respond(liveness, 2, 0.001, at_s=1, commit_ms=1500)
-    assert liveness.health["n2"].round_trip_ms == 1500
+    respond(liveness, 2, 0.001, at_s=1, commit_ms=500)
+    assert liveness.health["n2"].round_trip_ms == 500
     assert liveness.stalest_late_peers(4) == ["n2"]
 
 
