@@ -9,9 +9,10 @@ import pytest
 from kvctl.analysis.cluster_view.observation import AutoscaleReport
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.widgets.narration_pane import Narration, Subject
+from kvctl.processes.client_load import ClientLoad
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
-from tests.unit.dashboard.scripted_load import IDLE, SERVING, ScriptedLoad, outage
+from tests.unit.dashboard.scripted_load import IDLE, SERVING, ScriptedLoad, estimated, outage
 
 pytestmark = pytest.mark.slow
 
@@ -44,6 +45,11 @@ def test_a_small_screen_shows_an_outage_a_minute_later() -> None:
         await dashboard.press("8")
         for text in ("kill n2", "kill n3", "start n2,n3", "3,000 rejected", "within 10s"):
             assert text in dashboard.text
+        chart = dashboard.app.page.query_one("#load-chart")
+        assert (
+            chart.border_title.startswith("the nodes' responses") and "~" not in chart.border_title
+        )
+        assert "in the last 90s" in dashboard.app.page.table.border_title
         for key, node in (("home", ""), ("down", "n1")):
             await dashboard.press(key)
             assert dashboard.app.page.cursor_node == node
@@ -85,3 +91,17 @@ def test_the_chart_and_the_timeline_say_whose_requests_failed(
 
     run_dashboard(scenario, *load.observations, size=(80, 24), clock=lambda: load.now_ms)
     assert "15 requests from T failed" in Path("kvctl-timeline-demo.svg").read_text()
+
+
+def test_the_title_explains_estimates_only_while_the_chart_has_them() -> None:
+    load = estimated("ok")
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("8")
+        chart = dashboard.app.page.query_one("#load-chart")
+        assert "estimate" in chart.border_title
+        assert "since" in dashboard.app.page.table.border_title, "the history is still short"
+        await dashboard.observe(ClientLoad(load.now_ms, 1000, "a", "bench", True, ok=5))
+        assert "bench" in chart.border_title and "estimate" not in chart.border_title
+
+    run_dashboard(scenario, *load.observations, size=(80, 24), clock=lambda: load.now_ms)

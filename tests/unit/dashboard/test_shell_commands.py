@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 from rich.text import Text
 
 from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.status_bar import status_lines
+from kvctl.engine.capabilities import UnsupportedError
 from kvctl.text.command_hints import command_line
 from kvctl.text.shell_split import split_command_line
+from kvctl_node.errors import StoreError
 
 STAGE, UNREACHABLE = ShellCommands("stage"), ShellCommands(None)
 _FRAGMENTS = ("kvctl", "kvctl down", "`", "'", '"', " ", "; ", "| ", "by `", "\\", "\n", "--target")
@@ -50,6 +55,29 @@ def test_advice_names_the_cluster_or_is_dropped(text: str, named: str, dropped: 
 )
 def test_data_and_commands_without_a_cluster_are_unchanged(text: str) -> None:
     assert STAGE.advice(text) == UNREACHABLE.advice(text) == text
+
+
+def test_prose_keeps_every_clause_but_no_command_that_would_reach_another_cluster() -> None:
+    text = "`kvctl heal` ends it; see `kvctl help faults`"
+    assert STAGE.prose(text) == "`kvctl -c stage heal` ends it; see `kvctl help faults`"
+    assert UNREACHABLE.prose(text) == "`heal` ends it; see `kvctl help faults`"
+
+
+@pytest.mark.parametrize(
+    ("shell", "error", "shown"),
+    [
+        (STAGE, StoreError("down; run `kvctl up`"), "down; run `kvctl -c stage up`"),
+        (UNREACHABLE, StoreError("down; run `kvctl up`"), "down"),
+        (UNREACHABLE, StoreError("`kvctl up` failed"), "`up` failed"),
+        (STAGE, UnsupportedError("cannot use `kvctl wipe`"), "cannot use `wipe`"),
+    ],
+)
+def test_an_error_is_adapted_but_never_dropped(
+    shell: ShellCommands, error: StoreError, shown: str
+) -> None:
+    app = Mock()
+    StatusReporter(app, shell).show_error(error)
+    assert app.query_one.return_value.show_message.call_args.args[0] == shown
 
 
 def test_no_command_is_shown_unless_a_cluster_is_given() -> None:

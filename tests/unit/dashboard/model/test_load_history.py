@@ -157,3 +157,8 @@ def test_frequent_polls_do_not_take_the_chart_from_a_run_that_is_late_to_report(
         load.now_ms -= 750
         load.run(1, n1=SERVING)
     assert len(load.context().charted_runs) == 1
+
+
+def test_the_window_reaches_back_to_a_fault_that_cost_nothing() -> None:
+    load = ScriptedLoad().run(1, n1=IDLE, n2=IDLE, n3=IDLE).operator("killed", "n3")
+    assert load.run(50, n1=IDLE, n2=IDLE).context().load_window.span_ms == 60_000

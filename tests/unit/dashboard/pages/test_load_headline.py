@@ -21,6 +21,7 @@ from tests.unit.dashboard.scripted_load import (
     SERVING,
     SETUP,
     ScriptedLoad,
+    estimated,
     served,
 )
 
@@ -129,6 +130,32 @@ def test_a_suspended_benchmark_does_not_blame_the_store_for_its_latency() -> Non
     load = benchmarked().clients().run(9, n1=IDLE)
     load.clients(a={"ok": 900, "p99_ms": 9000}).run(1, n1=SERVING)
     assert headlines(load) == ["no report from bench for 9s from TIME; requests unknown"]
+
+
+def test_only_the_latest_gap_is_pointed_out() -> None:
+    load = ScriptedLoad()
+    for run, gap_s in (("T", 9), ("a", 5)):
+        load.clients(**{run: HEALTHY}).run(2, n1=SERVING).clients().run(gap_s, n1=IDLE)
+        load.clients(**{run: {**HEALTHY, "is_last": True}}).run(1, n1=SERVING)
+    assert headlines(load) == ["no report from bench for 5s from TIME; requests unknown"]
+
+
+def test_a_benchmark_that_is_killed_during_its_cleanup_has_reported_everything() -> None:
+    load = benchmarked().clients(a=SETUP).run(1, n1=IDLE).clients().run(9, n1=IDLE)
+    assert headlines(load) == ["no failed requests reported by bench"]
+
+
+@pytest.mark.parametrize("last_row", [SETUP, {"ok": 1, "is_last": True}])
+def test_failures_are_over_as_soon_as_the_workload_is(last_row: dict) -> None:
+    load = benchmarked().clients(a={"rejected": 5}).run(2, n1=IDLE).clients(a=last_row)
+    assert headlines(load.run(1, n1=IDLE)) == ["10 requests from bench failed within 2s from TIME"]
+
+
+def test_a_stall_without_successes_has_no_peak() -> None:
+    load = benchmarked().clients(a={"oldest_waiting_ms": 3000}).run(3, n1=IDLE)
+    load.clients(a={"unknown": 4, "is_last": True}).run(1, n1=IDLE)
+    (line,) = headlines(load)
+    assert line.startswith("4 requests from bench failed") and "p99" not in line
 
 
 def test_an_outage_after_the_benchmark_has_an_unknown_cost() -> None:
@@ -241,3 +268,30 @@ def test_a_slow_node_is_reported_with_a_lower_bound() -> None:
     load = ScriptedLoad().run(5, n1=SERVING).run(11, n1=served(100, 800))
     assert headlines(load) == ["SLOW  peak p99 over 700.0ms at a node in the last 11s"]
     assert headlines(load.run(3, n1=SERVING))[0].startswith("a node was slow for 11s")
+
+
+def test_the_other_incidents_are_added_up_by_kind() -> None:
+    load = ScriptedLoad().run(5, n1=SERVING).run(4, n1=served(100, 800)).run(9, n1=SERVING)
+    load.event("n1", "fault_set", fault="f1", fault_kind="link", links=["n1>client"], drop=True)
+    load.run(6, n1=SERVING).event("n1", "fault_lifted", fault="f1").run(9, n1=SERVING)
+    load.operator("killed", *NAMES).run(7).event("n1", "node_started").run(9, n1=SERVING)
+    load.clients(a={"rejected": 1}).run(1, n1=IDLE)
+    assert load_headlines(load.context())[1].plain == (
+        "3 other incidents: 8s without responses, 6s with a client link cut, 4s with a slow node"
+    )
+
+
+def test_a_long_quiet_history_needs_no_start_time() -> None:
+    load = ScriptedLoad().run(40, n1=IDLE, n2=IDLE, n3=IDLE)
+    assert headlines(load) == ["the nodes have reported no requests"]
+
+
+def test_failures_that_no_poll_has_confirmed_do_not_rule_out_retries() -> None:
+    load = ScriptedLoad().run(3, n1=IDLE)
+    span = {"first_ms": load.now_ms - 1000, "last_ms": load.now_ms}
+    load.event("n2", "requests_failed", **span, rejected=5, unknown=0, causes={"no quorum": 5})
+    assert headlines(load) == [f"5 {AT_NODES} in the last 1s; retries may succeed"]
+
+
+def test_the_failures_of_an_older_node_are_an_estimate() -> None:
+    assert f"~300 {AT_NODES}" in headlines(estimated("unavailable"))[0]

@@ -6,7 +6,14 @@ from kvctl.dashboard.pages.load import load_table
 from kvctl.dashboard.widgets.fixed_table import Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, node_color
 from kvctl_node.protocol.request_counts import RequestCounts
-from tests.unit.dashboard.scripted_load import HEALTHY, REJECTING, SETUP, ScriptedLoad, served
+from tests.unit.dashboard.scripted_load import (
+    HEALTHY,
+    REJECTING,
+    SETUP,
+    ScriptedLoad,
+    estimated,
+    served,
+)
 
 
 def table(text_filter: str = "") -> tuple[list[Column], dict[str, Row]]:
@@ -54,3 +61,19 @@ def test_colors_mark_failures_silent_nodes_and_each_nodes_plots() -> None:
 def test_a_filter_hides_nodes_without_changing_the_total_or_the_scales() -> None:
     columns, rows = table()
     assert table("n1") == (columns, {key: rows[key] for key in ("total", "n1")})
+
+
+def figures_of(load: ScriptedLoad, name: str) -> list[str]:
+    """Return a row's rate, rejections and median latency."""
+    _, rows = load_table(load.context(), 120)
+    (row,) = [row for row in rows if row.key == name]
+    return [row.cells[index].text for index in (2, 4, 6)]
+
+
+def test_a_figure_is_marked_if_it_is_an_estimate_and_left_out_if_it_is_unknown() -> None:
+    assert figures_of(estimated("unavailable"), "n1") == ["~0", "~300", "-"]
+    load = ScriptedLoad()
+    assert figures_of(load, "n1") == ["-", "-", "-"]
+    rate, rejected, p50 = figures_of(load.run(5, n1=served(100, 2), n2=served(100)), "n1")
+    assert (rate, rejected) == ("100", "0") and 1.5 <= float(p50.removesuffix("ms")) <= 2
+    assert figures_of(load.run(1, n2=served(100)), "n1")[0] == "-"
