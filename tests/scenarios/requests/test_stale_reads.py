@@ -135,8 +135,9 @@ def test_a_primary_without_a_live_value_does_not_prove_absence(state) -> None:
 
 def test_a_get_keeps_its_own_error_if_the_last_resort_times_out() -> None:
     store = Store()
-    store.kill("n1", "n2")
-    expected = store.failure(allow_stale=False).message
+    store.isolate(*([name] for name in NODES[:4]))
+    replies = []
+    store.driver.links.on_reply = lambda _, __, reply: replies.append(reply)
 
     def lose_own_reads(client, node, request) -> None:
         if getattr(request, "r", 0) == 1:
@@ -144,7 +145,10 @@ def test_a_get_keeps_its_own_error_if_the_last_resort_times_out() -> None:
 
     store.driver.links.on_request = lose_own_reads
     started_s = store.cluster.time_s
-    assert store.failure(timeout_s=1).message.startswith(f"{expected}; ")
+    message = store.failure(timeout_s=1).message
+    *_, earlier, last = [reply.message for reply in replies if getattr(reply, "message", "")]
+    assert earlier != last
+    assert message.startswith(f"{last}; ")
     assert 1 <= store.cluster.time_s - started_s < 1.1
 
 

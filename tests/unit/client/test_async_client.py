@@ -291,3 +291,8 @@ def test_a_failure_to_open_a_socket_reaches_the_waiting_call(
 
     run(scenario())
     assert cluster.store.objects.keys() == {b"sent"}
+
+
+def test_an_unknown_data_center_is_rejected(cluster: ScriptedCluster) -> None:
+    with pytest.raises(kvctl.InvalidRequestError, match="mars"):
+        AsyncClient(cluster.config(dc="aab"), cluster.keys_dir, dc="mars")

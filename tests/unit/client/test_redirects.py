@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+from itertools import chain
 from types import SimpleNamespace
 
 import pytest
@@ -16,23 +18,39 @@ from kvctl_node.protocol.client_messages import (
     FailureCause,
     GetDone,
 )
-from tests.unit.client.scripted_node import NAMES, ScriptedCluster, ScriptedNode
+from tests.support.waiting import wait_until
+from tests.unit.client.scripted_node import (
+    NAMES,
+    ScriptedCluster,
+    ScriptedNode,
+    Silence,
+    is_health_check,
+)
+from tests.unit.client.test_failover import break_first_replica
+
+
+def redirect(request_id: int) -> Failed:
+    return Failed(request_id, FailureKind.UNAVAILABLE, "slow", redirect=True)
 
 
 def redirect_if_allowed(node: ScriptedNode, request: ClientPut | ClientGet) -> ClientReply:
     if request.may_redirect:
-        return Failed(request.id, FailureKind.UNAVAILABLE, "slow", redirect=True)
+        return redirect(request.id)
     return node.respond(request)
 
 
-@pytest.mark.parametrize("arguments", [("get", "k"), ("put", "k", "v")], ids=str)
+@pytest.mark.parametrize(
+    ("arguments", "options"),
+    [(("get", "k"), {}), (("put", "k", "v"), {}), (("put", "k", "v"), {"ttl_s": 60})],
+    ids=["get", "put", "expiring put"],
+)
 def test_a_request_that_every_node_redirects_is_then_executed_by_one(
-    cluster: ScriptedCluster, arguments: tuple[str, ...]
+    cluster: ScriptedCluster, arguments: tuple[str, ...], options: dict[str, int]
 ) -> None:
     cluster.script(redirect_if_allowed)
     client = cluster.client()
     client.remember(10)
-    send = getattr(client, arguments[0])
+    send = partial(getattr(client, arguments[0]), **options)
     send(*arguments[1:])
     [pending] = [pending for pending in client.remembered if pending.key]
     assert sorted(pending.redirected_by) == NAMES
@@ -41,17 +59,66 @@ def test_a_request_that_every_node_redirects_is_then_executed_by_one(
     assert not client.remembered[-1].redirected_by
 
 
-@pytest.mark.parametrize(("timeout_s", "is_last"), [(1.0, True), (60.0, False)])
-def test_a_redirected_write_gives_up_its_retry_only_if_time_is_short(
-    cluster: ScriptedCluster, timeout_s: float, is_last: bool
+def test_a_repeated_redirect_does_not_move_a_request_that_forbids_it(
+    cluster: ScriptedCluster,
 ) -> None:
-    client = cluster.client(timeout_s)
+    def redirect_first(replies: list[ClientReply]) -> list[ClientReply]:
+        done = [reply for reply in replies if isinstance(reply, GetDone)]
+        return [*(redirect(reply.id) for reply in done), *replies]
+
+    cluster.script(redirect_if_allowed)
+    for node in cluster.nodes.values():
+        node.pack = redirect_first
+    with cluster.client().batch() as batch:
+        read = batch.get("k")
+    assert (read.error, sorted(read.redirected_by)) == (None, NAMES)
+
+
+def test_a_redirect_withdraws_a_retry_that_is_queued_for_the_same_node(
+    cluster: ScriptedCluster,
+) -> None:
+    def reject_first(replies: list[ClientReply]) -> list[ClientReply]:
+        failed = [reply for reply in replies if isinstance(reply, Failed)]
+        return [*(Failed(reply.id, FailureKind.NOT_OWNER, "moved") for reply in failed), *replies]
+
+    client, first = cluster.client(), cluster.replicas_for(b"k")[0]
+    client.batch()  # This fetches the topology.
+    wait_until(lambda: client.put("k", "v").coordinator == first.name, "it is connected")
+    first.script(lambda put: redirect(put.id))
+    first.pack, received = reject_first, len(first.requests)
+    assert client.put("k", "v").coordinator != first.name
+    client.status(first.name)  # The node has then received all earlier requests.
+    assert sum(isinstance(request, ClientPut) for request in first.requests[received:]) == 1
+
+
+@pytest.mark.parametrize(
+    ("timeout_s", "clock_skew_ms", "is_last"),
+    [(1.0, 0, True), (60.0, 0, False), (60.0, 29_000, True)],
+)
+def test_a_redirected_write_gives_up_its_retry_only_if_time_is_short(
+    cluster: ScriptedCluster, timeout_s: float, clock_skew_ms: int, is_last: bool
+) -> None:
+    client = cluster.client(timeout_s, clock_skew_ms=clock_skew_ms)
     client.remember(1)
     client.put("k", "v")
     assert client.remembered[-1].has_time_for_retry
     cluster.script(redirect_if_allowed)
     client.put("k", "v")
     assert client.remembered[-1].has_time_for_retry != is_last
+
+
+def test_a_silent_node_stays_avoided_while_it_only_redirects(cluster: ScriptedCluster) -> None:
+    client = cluster.client()
+    first = break_first_replica(cluster, client, Silence)
+    first.script(lambda request: redirect(request.id))
+    wait_until(
+        lambda: client.status(first.name) and any(map(is_health_check, chain(*first.frames))),
+        "the node is checked",
+    )
+    client.status(first.name)  # The client has then read the response to the check.
+    client.remember(1)
+    client.put("k", "v")
+    assert not client.remembered[-1].redirected_by
 
 
 def rejection(**fields: object) -> Failed:

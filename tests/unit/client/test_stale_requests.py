@@ -18,7 +18,7 @@ from kvctl.client.results import GetResult
 from kvctl.client.stale_reads import describe_staleness
 from kvctl.client.zmq_transport import system_environment
 from kvctl_node.config import QuorumMode
-from kvctl_node.errors import FailureKind, InvalidRequestError, UnavailableError
+from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientReply, Failed, RepairMode
 from kvctl_node.runtime.curve_keys import create_keys
 from tests.cli.stopped_cluster import make_cluster
@@ -54,6 +54,15 @@ def test_each_primary_is_asked_once_for_its_own_record(cluster: ScriptedCluster)
     assert own_reads == [(b"k", QuorumMode.STRICT, RepairMode.NONE, 0, False)] * len(NAMES)
 
 
+def test_the_callback_has_run_when_the_wait_for_a_stale_read_ends(cluster: ScriptedCluster) -> None:
+    lose_quorum(cluster)
+    done = []
+    with cluster.client().batch(on_done=done.append) as batch:
+        read = batch.get("k", allow_stale=True)
+        read.wait()
+        assert done == [read]
+
+
 @pytest.mark.slow
 def test_a_silent_primary_does_not_hold_the_get_until_its_deadline(
     cluster: ScriptedCluster,
@@ -70,6 +79,25 @@ def test_a_get_without_a_stale_value_keeps_its_error(cluster: ScriptedCluster) -
     with pytest.raises(UnavailableError) as caught:
         cluster.client().get("absent", allow_stale=True)
     assert caught.value.message.startswith("no quorum; a stale read found no value")
+
+
+def test_an_overloaded_cluster_gets_no_stale_read(cluster: ScriptedCluster) -> None:
+    cluster.reject(FailureKind.OVERLOADED)
+    with pytest.raises(OverloadedError):
+        cluster.client().get("k", allow_stale=True)
+    assert not any(get.r == 1 for get in cluster.received(ClientGet))
+
+
+def test_a_get_whose_primaries_are_unknown_keeps_its_error(cluster: ScriptedCluster) -> None:
+    for node in cluster.nodes.values():
+        node.on_request = lambda request: Failed(request.id, FailureKind.UNAVAILABLE, "starting")
+    client = cluster.client(timeout_s=20)
+    client.remember(5)
+    with pytest.raises(UnavailableError) as caught:
+        client.get("k", allow_stale=True)
+    assert caught.value.message == "starting"
+    [get] = [pending for pending in client.remembered if pending.key]
+    assert get.finished_at < get.deadline
 
 
 @pytest.mark.parametrize(("of_node", "start"), [("", "use"), ("wait", "wait, or use")])
@@ -127,6 +155,8 @@ def test_a_finished_stale_read_leaves_nothing_in_flight(cluster: ScriptedCluster
 def test_a_temporary_default_is_validated_and_restored(cluster: ScriptedCluster) -> None:
     lose_quorum(cluster)
     client = cluster.client()
+    with stale_reads_default(client, True):
+        assert client.get("k").possibly_stale
     set_allow_stale(client, True)
     with stale_reads_default(client, False), pytest.raises(UnavailableError):
         client.get("k")
