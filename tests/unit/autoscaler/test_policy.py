@@ -176,7 +176,9 @@ def test_scale_in_backoff_resets_after_a_lasting_removal() -> None:
     frequent, rare = square_wave(720), square_wave(9000, 0.2)
     simulation = Simulation(lambda at_s: (frequent if at_s < 9000 else rare)(at_s))
     simulation.run(11200)
-    assert "added soon after the last removal" in simulation.decisions[-1].blocked[0].cause
+    backoff = simulation.decisions[-1].blocked[0]
+    assert "added soon after the last removal" in backoff.cause
+    assert re.fullmatch(r"\d+ s left", backoff.measurement)
     simulation.run(24800)
     removed_s = [
         at_s
@@ -222,7 +224,7 @@ def test_size_limits_hold_and_only_autoscaled_nodes_are_removed() -> None:
     full = Simulation(lambda _: 50.0)
     full.run(3600)
     assert full.changes == [(OUT, 4), (OUT, 5)]
-    assert "maximum size" in full.decisions[-1].blocked[0].cause
+    assert "maximum size (5 nodes)" in str(full.decisions[-1].blocked[0])
     idle = Simulation(lambda _: 0.01)
     idle.names = ["a", "b", "c", "d"]
     idle.run(3600)
@@ -324,4 +326,14 @@ def test_a_busy_host_holds_up_only_a_change_that_the_thresholds_and_size_limits_
     policy = AutoscalePolicy(AutoscaleConfig(min=3, max=5, ops_per_s=1000, low=30, high=80))
     nodes = tuple(NodeLoad(f"n{number + 1}", 1.0, ops_per_s) for number in range(count))
     sample = Sample(0.0, nodes, "n4", obstacles=(Blocker("CPU"),), is_host_busy=True)
-    assert policy.decide(sample).is_held_by_cpu == is_held
+    decision = policy.decide(sample)
+    assert (decision.is_held_by_cpu, decision.load) == (is_held, pytest.approx(ops_per_s / 1000))
+    assert f"{ops_per_s / 1000:.0%}" in decision.why
+
+
+def test_the_cooldown_counts_down_under_one_cause() -> None:
+    simulation = Simulation(lambda _: 50.0)
+    simulation.run(300)
+    blockers = [blocker for decision in simulation.decisions for blocker in decision.blocked]
+    left_s = [int(each.measurement.split()[0]) for each in blockers if "cooldown" in each.cause]
+    assert COOLDOWN_S > left_s[0] > left_s[1] > 0

@@ -43,6 +43,7 @@ def test_a_failed_scale_out_claims_the_node_only_if_it_may_still_join(
     Worker(engine)._apply(Decision(OUT, 0.9, "busy"), Sample(0.0, ()))
     state = read_state(engine.directory)
     assert (state.added, state.blocked) == (added, ("a test",))
+    assert "retry" in state.next_step
 
 
 def test_the_saved_state_has_the_text_of_each_blocker(engine: Mock) -> None:

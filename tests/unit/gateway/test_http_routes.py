@@ -306,7 +306,7 @@ def test_only_a_stale_response_is_marked(client: Mock) -> None:
 
 
 def test_the_api_description_has_the_parameter_and_the_header_of_stale_reads() -> None:
-    get = PATHS["/kv/{key}"]["get"]
+    get = describe_api(CONFIG, requires_token=False)["paths"]["/kv/{key}"]["get"]
     schemas = {parameter["name"]: parameter["schema"] for parameter in get["parameters"]}
     assert schemas["allow_stale"] == {"type": "boolean"}
     stale = "X-Kvctl-Possibly-Stale"

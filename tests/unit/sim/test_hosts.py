@@ -1,11 +1,14 @@
-"""Tests for a simulated host whose disk commits slowly."""
+"""Tests for a simulated host whose turns or commits are slow."""
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 import pytest
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.hosts import CrashMoment
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 
 DELAY_S = 0.1
@@ -37,6 +40,14 @@ def test_a_turn_that_writes_nothing_is_not_delayed(cluster: SimulatedCluster) ->
     began_s = cluster.time_s
     assert isinstance(cluster.get("n1", "old"), GetDone)
     assert cluster.time_s - began_s < MARGIN_S
+
+
+def test_input_waits_for_the_end_of_a_slow_turn(cluster: SimulatedCluster) -> None:
+    cluster.hosts["n1"].turn_s = DELAY_S
+    cluster.get("n1", "old")
+    began_s = cluster.time_s
+    cluster.get("n1", "old")
+    assert cluster.time_s - began_s == pytest.approx(DELAY_S, abs=MARGIN_S)
 
 
 def test_a_commit_holds_back_its_reply_and_all_later_input(cluster: SimulatedCluster) -> None:
@@ -78,6 +89,23 @@ def test_a_planned_crash_happens_however_long_the_commit_takes(
     cluster.run_for(delay_s + MARGIN_S)
     assert (cluster.running(), is_stored(cluster)) == ([], is_durable)
     assert put.id not in cluster.replies
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda storage: storage.sync(),
+        lambda storage: storage.hints.add("n2", 0, b"k", size_bytes=1, since_ms=0),
+    ],
+    ids=["sync", "hint"],
+)
+def test_a_commit_without_a_record_is_slow_too(change: Callable[..., object]) -> None:
+    storage = MemoryStorageEngine()
+    assert storage.commit_durations_s == (0, 0)
+    storage.commit_delay_s = DELAY_S
+    change(storage)
+    storage.commit()
+    assert storage.commit_durations_s == (0, DELAY_S)
 
 
 def test_a_crash_forgets_how_long_the_commits_took(cluster: SimulatedCluster) -> None:
