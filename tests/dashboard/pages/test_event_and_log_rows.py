@@ -12,7 +12,9 @@ from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.dashboard.actions.context_menu import node_menu_items
 from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, TIMES, WARN, node_color
+from kvctl.engine.operator_events import OperatorAction
 from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.events import NodeEvent
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
 from tests.dashboard.pages.readers import log_lines, sample_events
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -78,6 +80,47 @@ def test_a_timeline_row_has_the_time_color_and_nodes_of_its_events() -> None:
     run_dashboard(scenario, *all_up(), *sample_events(), *later, size=(100, 20))
 
 
+def test_timeline_rows_follow_new_events_and_the_filter() -> None:
+    def late(node: str, at_ms: int) -> NodeEvent:
+        fields = {"peer": "n2", "pace": "late", "round_trip_ms": 1400}
+        return event(node, 5, "peer_late", at_ms=BEGAN_MS + at_ms, **fields)
+
+    events = [
+        event("n1", 1, "read_repaired", key="apple", nodes=["n3"]),
+        event("n1", 2, "read_repaired", key="pear", nodes=["n3"]),
+        event("n1", 3, "merkle_built", keys=7),
+        late("n1", 100),
+        late("n3", 200),
+    ]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("6")
+        page = dashboard.app.page
+
+        async def shown(text_filter: str = "") -> tuple[list[str], list[str]]:
+            """Return the rows' texts, and the number of hidden events if there are any."""
+            dashboard.app.navigator.set_filter(text_filter)
+            await dashboard.settle()
+            hidden = re.findall(r"(\d+) hidden", str(page.table.border_title))
+            return [row.cells[2].text for row in page.table.rows], hidden
+
+        (repairs, links), hidden = await shown()
+        assert "2 keys" in repairs and links.startswith("2 links are late") and hidden == ["1"]
+        assert "CLOCK" in dashboard.text, "the terminal is just tall enough for the details"
+        await dashboard.observe(late("n4", 300))
+        (_, node), _ = await shown()
+        assert node.startswith("n2 is late") and page.cursor_node == "n2"
+        assert await shown("n4") == ([node], []), "the row keeps all of its reporters"
+        assert await shown("merkle") == ([], ["1"])
+        (narrowed,), _ = await shown("apple")
+        assert "apple" in narrowed and "2 keys" not in narrowed
+        await dashboard.press("f")
+        texts, hidden = await shown()
+        assert (len(texts), hidden) == (6, [])
+
+    run_dashboard(scenario, *all_up(), *events, size=(100, 30))
+
+
 def test_the_details_of_an_event_tell_its_causes_and_what_is_unknown() -> None:
     without_clock = replace(event("n5", 1, "node_started", at_ms=BEGAN_MS + 2000), clock={})
 
@@ -107,6 +150,8 @@ def test_the_timeline_names_the_node_if_there_is_no_room_for_a_diagram() -> None
         table = dashboard.app.page.table
         assert table.columns[1][:2] == ("NODE", len("node44"))
         assert table.rows[0].cells[1][:2] == ("node2", node_color(2))
+        await dashboard.observe(OperatorAction.KILL.event("node2", at_ms=BEGAN_MS + 1, seq=1))
+        assert table.rows[1].cells[1].text == "", "an action is no node's report"
 
     started = event("node2", 1, "node_started")
     run_dashboard(scenario, cluster_observation(names), started, size=(60, 12))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
@@ -115,6 +116,12 @@ def test_the_numbers_of_clients_and_of_their_nodes_are_limited(run: TrafficRun) 
     assert list(map(len, routes(run).values())) == [control.ENTRY_NODES_MAX] * control.SIDES_MAX
 
 
+def test_a_run_cannot_keep_the_process_alive(run: TrafficRun) -> None:
+    before = set(threading.enumerate())
+    run.route({})
+    assert {thread.daemon for thread in set(threading.enumerate()) - before} == {True}
+
+
 def test_all_clients_are_published_as_one_run_and_delete_their_keys(
     run: TrafficRun, store: Store, tmp_path: Path
 ) -> None:
@@ -189,6 +196,7 @@ def test_the_traffic_follows_a_partition_and_reports_its_totals(
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("T")
         await dashboard.until(lambda: "traffic: get ✗" in dashboard.text)
+        assert dashboard.app.query("#traffic")
         await dashboard.observe(*partitioned(BEGAN_MS + 2000, since_ms=BEGAN_MS))
         await dashboard.until(lambda: "B: get ✗" in dashboard.text)
         await dashboard.press("T")
