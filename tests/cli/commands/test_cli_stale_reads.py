@@ -66,9 +66,18 @@ def test_get_follows_the_cluster_but_a_command_that_acts_on_its_read_does_not(
 def test_explain_shows_the_missed_quorum_and_the_stale_read(kvctl: Command, on) -> None:
     result = kvctl("get", "k", "--explain")
     assert (result.code, result.stdout) == (0, b"alice")
-    assert "fell back on a stale read from n3." in result.stderr
+    missed, _, fallback = result.stderr.partition("fell back")
+    assert "n3 coordinated the read" in missed and "on a stale read from n3." in fallback
     as_json = kvctl("get", "k", "--explain", "-o", "json")
     assert (as_json.document["possibly_stale"], as_json.stderr) == (True, "")
+
+
+def test_explain_mentions_no_stale_read_if_there_is_a_quorum(
+    kvctl: Command, setting: None, simulated: SimulatedStore
+) -> None:
+    simulated.client.put("k", "alice", w="all")
+    result = kvctl("get", "k", "--explain")
+    assert "coordinated the read" in result.stderr and "fell back" not in result.stderr
 
 
 def test_why_reports_what_a_get_returns(kvctl: Command, on) -> None:

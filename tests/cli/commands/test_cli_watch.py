@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.cli.watch import cursor
-from kvctl.cli.watch.feed import ChangeFeed, parse_position
+from kvctl.cli.watch.feed import RESTART_HINT, ChangeFeed, parse_position
 from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
@@ -244,6 +244,18 @@ def test_a_wipe_causes_a_warning_but_a_reused_node_name_does_not(
         assert (drain(feed), warn.call_count) == (["n2:1"], 0)
         cluster.append_events("n2", 1, generation=3, **empty_disk)
         assert (drain(feed), warn.call_count) == (["n2:1"], 1)
+    message, hint = warn.call_args.args
+    assert message.startswith("n2 was wiped") and hint == RESTART_HINT
+
+
+def test_a_rebuild_for_another_reason_is_not_reported_as_a_wipe(cluster: EventLogCluster) -> None:
+    warn = Mock()
+    with closing(ChangeFeed(cluster.directory, None, warn=warn)) as feed:
+        for generation, reason in enumerate(set(RebuildReason) - {RebuildReason.WIPED}, 2):
+            cluster.append_events(
+                "n2", 1, generation=generation, kind="rebuild_started", reason=reason
+            )
+        assert drain(feed) and not warn.called
 
 
 def test_a_watch_that_starts_after_a_removal_reports_no_wipe(cluster: EventLogCluster) -> None:

@@ -17,6 +17,8 @@ SPELLINGS = """
 stat                        did you mean `status` or `start`?
 wat                         did you mean `wait` or `watch`?
 hel                         did you mean `help` or `heal`?
+UP x                        did you mean `up`?
+SET k v                     run `kvctl put KEY VALUE` ...
 gat                         did you mean `get`?
 lod                         did you mean `load`?
 chek                        did you mean `check`?
@@ -181,6 +183,7 @@ set add k v --wait 5s       run `kvctl wait ready` first ...
 up --nodes 5 --n 3          did you mean -N?
 up --replicas=3 --N 5       did you mean -n?
 up --n 3                    did you mean -n or -N?
+up -n 5 -N 3 --n 1          did you mean -n or -N?
 up -r 1 --r 2               did you mean -r?
 get k --deadline 1s         did you mean --timeout?
 put k -text                 use -- before a value that starts with a dash: `kvctl put KEY -- -5`

@@ -35,6 +35,20 @@ def test_a_flag_that_kvctl_does_not_accept_selects_no_format(line: str) -> None:
     assert not wants_json(line.split())
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "exec --frob -o json true",
+        "exec --json -c",
+        "get k -o plain -o json",
+        "get k --frob --json",
+        "get k --json --timeout",
+    ],
+)
+def test_the_last_format_applies_even_to_an_invalid_line(line: str) -> None:
+    assert wants_json(line.split())
+
+
 @pytest.mark.usefixtures("simulated")
 def test_a_line_overrides_the_format_of_its_batch(kvctl: Command) -> None:
     result = kvctl("batch", "--json", stdin=b"put k 7\nget k -o plain\n")

@@ -423,3 +423,11 @@ def test_invalid_options_are_named_in_a_usage_error_that_changes_nothing(
     assert (outcome.code, outcome.stdout) == (2, b"")
     assert named in outcome.error["message"] + outcome.error["hint"]
     assert (shop.load(), [path.name for path in tmp_path.iterdir()]) == (config, ["home"])
+
+
+@pytest.mark.parametrize("line", ["up -c three.toml -n many", "up -c no/slashes"])
+def test_config_is_suggested_only_if_the_error_is_about_a_file_name(
+    kvctl: Command, line: str
+) -> None:
+    outcome = kvctl(*line.split())
+    assert outcome.code == 2 and "--config" not in outcome.stderr

@@ -24,3 +24,15 @@ def test_a_read_explains_whom_it_bypassed_and_awaited(is_bypassing: bool) -> Non
     assert ("responding to n1 too late" in read.rows[straggler][1]) == is_bypassing
     assert (f"had to wait for {' and '.join(awaited)}," in read.prose) == is_bypassing
     assert (f"or on fallback node {preference.fallbacks[-1]}." in read.prose) == is_bypassing
+
+
+@pytest.mark.parametrize("is_found", [False, True])
+def test_unread_fallbacks_matter_without_a_bypass_if_a_key_or_a_replica_is_missing(
+    is_found: bool,
+) -> None:
+    cluster = BypassingCluster(mode="strict")
+    coordinator, _, absent = cluster.ring.preference_list(cluster.ring.partition_of(KEY)).primaries
+    if is_found:
+        cluster.write(coordinator, "old", w=3)
+        cluster.stop(absent)
+    assert "on fallback nodes" in cluster.read(coordinator).prose

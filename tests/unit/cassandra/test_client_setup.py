@@ -14,7 +14,9 @@ from cassandra import InvalidRequest, OperationTimedOut
 from kvctl.cassandra.client import CassandraClient
 from kvctl.cassandra.connection import Connection
 from kvctl.cassandra.engine import CassandraEngine
+from kvctl.cassandra.local.engine import LocalCassandraEngine
 from kvctl.client.operations import PUT
+from kvctl.stores.target import RequestOptions
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
@@ -69,6 +71,24 @@ def test_an_unknown_node_is_reported_with_the_known_ones(session: Mock) -> None:
     assert raised.value.rejected == "n9" and "127.0.0.3" in raised.value.hint
 
 
-def test_stale_reads_are_rejected_before_connecting() -> None:
+@pytest.mark.parametrize("connect", [CassandraEngine.connect, CassandraEngine.connect_async])
+def test_stale_reads_are_off_by_default_and_cannot_be_enabled(
+    monkeypatch: pytest.MonkeyPatch, connect
+) -> None:
+    client = Mock()
+    for name in ("client.CassandraClient", "async_client.AsyncCassandraClient"):
+        monkeypatch.setattr(f"kvctl.cassandra.{name}", Mock(return_value=client))
+    assert connect(Mock(), timeout_s=1) is client
     with pytest.raises(InvalidRequestError, match="allow_stale"):
-        CassandraEngine.connect(Mock(spec=[]), timeout_s=1, allow_stale=True)
+        connect(Mock(), timeout_s=1, allow_stale=True)
+
+
+@pytest.mark.parametrize("options", [{}, {"allow_stale": True}])
+def test_a_local_cluster_adds_its_defaults_to_the_options_of_a_client(
+    monkeypatch: pytest.MonkeyPatch, options: dict[str, bool]
+) -> None:
+    monkeypatch.setattr(CassandraEngine, "connect", connect := Mock())
+    engine = Mock(spec=LocalCassandraEngine)
+    engine._with_defaults.return_value = RequestOptions(dc="a", level="local")
+    LocalCassandraEngine.connect(engine, timeout_s=2, **options)
+    connect.assert_called_once_with(timeout_s=2, dc="a", level="local", allow_stale=bool(options))

@@ -72,12 +72,21 @@ def test_only_a_wait_that_times_out_warns(nodes: Nodes, monkeypatch: pytest.Monk
     nodes.cluster.caller.warn.assert_called_once_with(f"stopped waiting after 0s: {DOWN}")
 
 
+def test_a_wait_ends_once_the_link_recovers(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(network, "_LINK_POLL_INTERVAL_S", 0.001)
+    nodes.network.unusable_link = Mock(side_effect=[DOWN, DOWN, None])
+    nodes.network.wait_for_links(["n2"])
+    assert nodes.network.unusable_link.call_count == 3
+    nodes.cluster.caller.warn.assert_not_called()
+
+
 def test_heal_waits_for_the_ends_of_the_removed_fault(nodes: Nodes) -> None:
     nodes.faults.append(fault("n1>n2", drop=True))
     nodes.network._edit, nodes.network.wait_for_links = MagicMock(), Mock()
     plan = nodes.network._edit.return_value.__enter__.return_value
     plan.selectors, plan.faults = {"f1": None}, list(nodes.faults)
-    assert list(nodes.network.heal()) == nodes.faults
+    healed = nodes.network.heal()
+    assert (list(healed), healed.later) == (nodes.faults, ())
     nodes.network.wait_for_links.assert_called_once_with({"n1", "n2"})
 
 
