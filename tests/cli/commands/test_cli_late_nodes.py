@@ -135,6 +135,13 @@ def test_where_names_the_fallback_node_that_replaces_a_straggler() -> None:
     assert kvctl(engine, "where", "k", "-o", "plain").stderr == ""
 
 
+def test_where_names_a_straggler_whose_measurements_do_not_make_it_late() -> None:
+    engine = cluster()
+    primary = nodes_of(engine, "k")[0]
+    measuring(engine, **{primary: replace(STRAGGLER, round_trip_ms=None)})
+    assert f"{primary} is a straggler; " in kvctl(engine, "where", "k").stderr
+
+
 def test_where_lists_the_fallback_nodes_of_all_keys_except_linearizable_ones() -> None:
     measuring(engine := cluster("linearizable=lock"), n2=STRAGGLER)
     keys, locks = ([f"{prefix}{number}" for number in range(12)] for prefix in ("k", "lock"))

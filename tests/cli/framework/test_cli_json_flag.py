@@ -29,7 +29,14 @@ def test_results_and_errors_are_those_of_the_long_form(kvctl: Command, line: str
 
 
 @pytest.mark.parametrize(
-    "line", ["-c shop load --json", "exec gh --json", "exec -- gh -o json", "put k -- --json"]
+    "line",
+    [
+        "-c shop load --json",
+        "exec gh --json",
+        "exec -q gh --json",
+        "exec -- gh -o json",
+        "put k -- --json",
+    ],
 )
 def test_a_flag_that_kvctl_does_not_accept_selects_no_format(line: str) -> None:
     assert not wants_json(line.split())

@@ -14,9 +14,12 @@ from cassandra import InvalidRequest, OperationTimedOut
 from kvctl.cassandra.client import CassandraClient
 from kvctl.cassandra.connection import Connection
 from kvctl.cassandra.engine import CassandraEngine
+from kvctl.cassandra.local import requirements
 from kvctl.cassandra.local.engine import LocalCassandraEngine
 from kvctl.client.operations import PUT
+from kvctl.errors import NodeStartError
 from kvctl.stores.target import RequestOptions
+from kvctl.text.install_hints import extra_hint
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
@@ -92,3 +95,10 @@ def test_a_local_cluster_adds_its_defaults_to_the_options_of_a_client(
     engine._with_defaults.return_value = RequestOptions(dc="a", level="local")
     LocalCassandraEngine.connect(engine, timeout_s=2, **options)
     connect.assert_called_once_with(timeout_s=2, dc="a", level="local", allow_stale=bool(options))
+
+
+def test_a_missing_driver_is_reported_with_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(requirements, "find_spec", lambda _: None)
+    with pytest.raises(NodeStartError) as raised:
+        requirements.check_driver()
+    assert raised.value.hint == extra_hint("targets")
