@@ -61,6 +61,7 @@ def test_prose_keeps_every_clause_but_no_command_that_would_reach_another_cluste
     text = "`kvctl heal` ends it; see `kvctl help faults`"
     assert STAGE.prose(text) == "`kvctl -c stage heal` ends it; see `kvctl help faults`"
     assert UNREACHABLE.prose(text) == "`heal` ends it; see `kvctl help faults`"
+    assert UNREACHABLE.prose("key 'kvctl heal' is hot") == "key 'kvctl heal' is hot"
 
 
 @pytest.mark.parametrize(

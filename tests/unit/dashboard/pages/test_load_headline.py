@@ -295,3 +295,10 @@ def test_failures_that_no_poll_has_confirmed_do_not_rule_out_retries() -> None:
 
 def test_the_failures_of_an_older_node_are_an_estimate() -> None:
     assert f"~300 {AT_NODES}" in headlines(estimated("unavailable"))[0]
+
+
+def test_a_missed_poll_during_a_healthy_run_does_not_revive_an_earlier_blackout() -> None:
+    load = ScriptedLoad().operator("killed", *NAMES).run(8).event("n1", "node_started")
+    load.run(5, n1=SERVING).clients(a=HEALTHY).run(5, n1=SERVING)
+    load.run(1, **dict.fromkeys(NAMES, ProcessStatus.RUNNING))
+    assert headlines(load)[0].startswith("no node responded for")
