@@ -313,6 +313,7 @@ def test_invalid_redo_step_stays_on_the_redo_stack() -> None:
         ("crash n2\nremove n2", "cannot reach n2", "--lost"),
         ("pause n1\nhints hold", "is paused or too slow to respond", "resume NODE"),
         ("cluster nodes.n1=2", "unknown setting 'nodes.n1'", ""),
+        ("cluster allow_stale=true", "does not support allow_stale", "`-r 1`"),
         (f"put cart a -w {2**64}", "-w must be an integer from 0 to 999999", ""),
         ("crash n2\ncrash n3\nbench", "cannot preload the benchmark keys", ""),
     ],
