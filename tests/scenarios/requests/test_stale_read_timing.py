@@ -115,6 +115,15 @@ def test_a_client_with_a_recent_topology_does_not_wait_for_the_next_one(driver):
     assert driver.monotonic() - began_s < 0.2
 
 
+def test_a_strict_get_fails_without_waiting_for_the_topology(driver):
+    lose_quorum(driver)
+    delay_topology_requests(driver, 1)
+    began_s = driver.monotonic()
+    with pytest.raises(UnavailableError):
+        driver.client("app", allow_stale=True).get("k", mode="strict")
+    assert driver.monotonic() - began_s < 0.5
+
+
 def test_a_client_follows_a_change_of_the_setting_only_in_its_own_cluster(driver):
     client = driver.client("app")
     lose_quorum(driver)
