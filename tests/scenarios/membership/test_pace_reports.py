@@ -12,21 +12,19 @@ from kvctl_node.membership.disk_probe import TEST_INTERVAL_S, DiskProbe
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import FailureCause
 from kvctl_node.protocol.peer_messages import Lag, Ping, PingAck
+from tests.scenarios.repair.helpers import watch
 from tests.scenarios.requests.pinned_paces import LATE_S, PinnedCluster
 
 
 def next_ack(cluster, receiver):
     """Return n1's response to a new probe of `receiver`."""
-    acks = []
+    seen = watch(cluster, PingAck)
 
-    def note_ack(sender, target, message):
-        if isinstance(message, PingAck) and (sender, target) == ("n1", receiver):
-            acks.append(message)
-        return True
+    def acks():
+        return [ack for sender, target, ack in seen if (sender, target) == ("n1", receiver)]
 
-    cluster.tap = note_ack
-    assert cluster.run_until(lambda: bool(acks), 2)
-    return acks[0]
+    assert cluster.run_until(lambda: bool(acks()), 2)
+    return acks()[0]
 
 
 def events_of(cluster, *kinds):
@@ -165,16 +163,9 @@ def test_decommission_suggests_a_force_removal_only_of_a_stopped_node(leaving, c
 
 def test_idle_node_probes_each_prompt_peer_only_once_per_round():
     cluster = PinnedCluster(2, r=1, w=1)
-    probes = []
-
-    def note_probe(sender, _, message):
-        if isinstance(message, Ping) and sender == "n1":
-            probes.append(message)
-        return True
-
-    cluster.tap = note_probe
+    seen = watch(cluster, Ping)
     cluster.run_for(3)
-    assert len(probes) == 3
+    assert [sender for sender, _, _ in seen].count("n1") == 3
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.client_messages import Failed, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaPut
 from kvctl_node.protocol.repair_messages import MerkleReply
+from tests.scenarios.repair.helpers import events, watch
 from tests.scenarios.repair.test_restore_and_second_event import begin_join
 from tests.scenarios.requests.pinned_paces import TOO_LATE_S, PinnedCluster
 
@@ -142,16 +143,10 @@ def test_write_to_a_moving_range_awaits_a_primary_and_reaches_the_new_replica():
         for key in cluster.keys_on(*PRIMARIES)
         if {"n1", "n6"} <= {*ring.moving.get(ring.map.partition_of(key.encode()), ())}
     )
-    receivers = set()
-
-    def note_put(_, receiver, message):
-        if isinstance(message, ReplicaPut):
-            receivers.add(receiver)
-        return True
-
-    cluster.tap = note_put
-    assert "n3" in cluster.put("n1", key, "v").acked and "n6" in receivers
-    [fields] = [fields for _, kind, fields in cluster.events if kind == "key_written"]
+    seen = watch(cluster, ReplicaPut)
+    assert "n3" in cluster.put("n1", key, "v").acked
+    assert "n6" in {receiver for _, receiver, _ in seen}
+    [fields] = events(cluster, "key_written")
     assert (fields["away"], fields["bypassed"]) == ((), ("n2",))
 
 

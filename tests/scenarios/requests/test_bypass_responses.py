@@ -12,6 +12,7 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, FailureCause, GetDone
 from kvctl_node.protocol.peer_messages import Lag, ReplicaGet
+from tests.scenarios.repair.helpers import events, watch
 from tests.scenarios.requests.pinned_paces import LATE_S, TOO_LATE_S, PinnedCluster
 
 PRIMARIES = ("n1", "n2", "n3")
@@ -30,16 +31,10 @@ def stored_key(cluster, *primaries, fallback=""):
 
 def queried_by(cluster, request):
     """Return n1's reply to a get, and the nodes that it queried, in order."""
-    queried = []
-
-    def note_query(_, target, message):
-        if isinstance(message, ReplicaGet):
-            queried.append(target)
-        return True
-
-    cluster.tap = note_query
+    seen = watch(cluster, ReplicaGet)
     cluster.send("n1", request)
-    return cluster.await_reply(request.id), queried
+    reply = cluster.await_reply(request.id)
+    return reply, [target for _, target, _ in seen]
 
 
 @pytest.mark.parametrize(("mode", "hinted"), [(0, {"n4": "n2"}), (STRICT, {})])
@@ -61,7 +56,7 @@ def test_write_event_has_no_bypass_field_for_an_unreachable_primary():
     cluster = PinnedCluster()
     cluster.stop("n2")
     cluster.ask(cluster.request("put", next(cluster.keys_on(*PRIMARIES))))
-    [fields] = [fields for _, kind, fields in cluster.events if kind == "key_written"]
+    [fields] = events(cluster, "key_written")
     assert fields["away"] == ("n2",) and "bypassed" not in fields
 
 

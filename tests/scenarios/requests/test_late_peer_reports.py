@@ -23,6 +23,7 @@ from kvctl.engine.lateness import describe_lateness, find_lateness
 from kvctl.schemas.cluster import BeliefDocument
 from kvctl.sim.network import LinkQuality
 from kvctl_node.protocol.link_fault import LinkFault
+from tests.scenarios.repair.helpers import events
 from tests.scenarios.requests.test_late_peers import LateCluster
 from tests.simulation.slow_nodes.answers import Stage, apply_stage, between
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -187,7 +188,7 @@ def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():
     cluster.kill("n1")
     cluster.slow_down("link", 1.5, "n2")
     cluster.client.put(key, "v")
-    [fields] = [fields for _, kind, fields in cluster.events if kind == "key_written"]
+    [fields] = events(cluster, "key_written")
     assert (fields["away"], fields["bypassed"]) == (("n1",), ("n2",))
 
 

@@ -10,6 +10,7 @@ from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientUpdate, Failed, PutKind
 from kvctl_node.protocol.peer_messages import Forward
+from tests.scenarios.repair.helpers import watch
 from tests.scenarios.requests import pinned_paces
 from tests.scenarios.requests.test_late_peers import LateCluster
 from tests.simulation.slow_nodes.answers import TOO_LATE_S, Stage, apply_stage, between, names
@@ -142,17 +143,10 @@ def test_only_a_late_disk_redirects_the_check_of_a_client(late_node):
 @pytest.mark.parametrize("prefix", ["", "lin:"])
 def test_request_is_forwarded_to_the_prompt_primary(prefix):
     cluster = slow_cluster(between(["n1"], ["n2", "n3"], LATE_S))
-    targets = set()
-
-    def note_forward(_, target, message):
-        if isinstance(message, Forward):
-            targets.add(target)
-        return True
-
-    cluster.tap = note_forward
+    seen = watch(cluster, Forward)
     for _ in range(8):
         cluster.get("n1", key_with(cluster, {"n2", "n3", "n4"}, prefix))
-    assert targets == {"n4"}
+    assert {target for _, target, _ in seen} == {"n4"}
 
 
 def pinned_cluster(*late_peers, **options):
