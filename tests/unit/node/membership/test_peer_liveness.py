@@ -207,10 +207,11 @@ def test_peer_may_answer_a_read_unless_its_link_is_too_slow(round_trip_s, commit
     assert not liveness.may_answer_read("n3")
 
 
-def test_first_report_of_slow_commits_is_the_round_trip():
+@pytest.mark.parametrize("commit_ms", [500, 1500])
+def test_first_report_of_slow_commits_is_the_round_trip(commit_ms):
     liveness = play(ALIVE + "0 heard")
-    respond(liveness, 2, 0.001, at_s=1, commit_ms=500)
-    assert liveness.health["n2"].round_trip_ms == 500
+    respond(liveness, 2, 0.001, at_s=1, commit_ms=commit_ms)
+    assert liveness.health["n2"].round_trip_ms == commit_ms
     assert liveness.stalest_late_peers(4) == ["n2"]
 
 
