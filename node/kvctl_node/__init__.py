@@ -123,7 +123,7 @@ from kvctl_node._compat.finder import install_aliases
 
 install_aliases(__name__, aliases.MODULES, aliases.NAMES)
 
-VERSION = __version__ = "0.19.0"
+VERSION = __version__ = "0.20.0"
 
 
 def is_later(version: str) -> bool:
