@@ -24,7 +24,7 @@ from pathlib import Path
 from browser_lab import build_lab
 
 from kvctl.cli.registry import SECTIONS
-from kvctl.lab.puzzles.puzzle import all_puzzles
+from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
 from kvctl.manual.catalog import FIRST_GROUP, GUIDE_GROUPS, page_groups
 
 ROOT = Path(__file__).resolve().parents[1]

@@ -10,7 +10,8 @@
 
 Each subpackage has an overview in its `__init__`. `cli` implements the commands, `dashboard` the
 terminal UI, `client` the requests to nodes, `engine` the interface to a cluster, and `cluster` the
-management of node processes. `.github/CONTRIBUTING.md` lists all subpackages.
+management of node processes. `extensions` holds everything that is not part of the core.
+`.github/CONTRIBUTING.md` lists all subpackages.
 
 The public names are loaded on first use (PEP 562) to keep `import kvctl` fast.
 """
@@ -25,14 +26,6 @@ from kvctl_node._compat.finder import install_aliases as _install_aliases
 
 if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.api import Cluster as Cluster
-    from kvctl.check.guarantees import Guarantee as Guarantee
-    from kvctl.check.history.operation import Fault as Fault
-    from kvctl.check.history.operation import Operation as Operation
-    from kvctl.check.history.operation import Outcome as Outcome
-    from kvctl.check.verdict import Finding as Finding
-    from kvctl.check.verdict import Result as Result
-    from kvctl.check.verdict import Verdict as Verdict
-    from kvctl.check.verdict import Violation as Violation
     from kvctl.client.async_client import AsyncClient as AsyncClient
     from kvctl.client.batch import Batch as Batch
     from kvctl.client.batch_protocols import BatchRequest as BatchRequest
@@ -94,7 +87,18 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.errors import TakenBackError as TakenBackError
     from kvctl.errors import WaitTimeoutError as WaitTimeoutError
     from kvctl.errors import WrongEngineError as WrongEngineError
-    from kvctl.gateway.http.settings import HttpGatewaySettings as HttpGatewaySettings
+    from kvctl.extensions.check.guarantees import Guarantee as Guarantee
+    from kvctl.extensions.check.history.operation import Fault as Fault
+    from kvctl.extensions.check.history.operation import Operation as Operation
+    from kvctl.extensions.check.history.operation import Outcome as Outcome
+    from kvctl.extensions.check.verdict import Finding as Finding
+    from kvctl.extensions.check.verdict import Result as Result
+    from kvctl.extensions.check.verdict import Verdict as Verdict
+    from kvctl.extensions.check.verdict import Violation as Violation
+    from kvctl.extensions.simulate.search.decorator import simulate as simulate
+    from kvctl.extensions.simulate.search.simulation import RunOutcome as RunOutcome
+    from kvctl.extensions.simulate.search.simulation import Simulation as Simulation
+    from kvctl.gateway.http_settings import HttpGatewaySettings as HttpGatewaySettings
     from kvctl.gateway.settings import GatewaySettings as GatewaySettings
     from kvctl.paths import ClusterDirectory as ClusterDirectory
     from kvctl.paths import MadeAt as MadeAt
@@ -120,9 +124,6 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.schemas.settings import QuorumChange as QuorumChange
     from kvctl.schemas.storage import NodeStorage as NodeStorage
     from kvctl.schemas.storage import StorageDocument as StorageDocument
-    from kvctl.simtest.search.decorator import simulate as simulate
-    from kvctl.simtest.search.simulation import RunOutcome as RunOutcome
-    from kvctl.simtest.search.simulation import Simulation as Simulation
     from kvctl_node import __version__ as __version__
     from kvctl_node.causality.backup_restore import BackupObject as BackupObject
     from kvctl_node.causality.dvvset import ValueType as ValueType
@@ -170,13 +171,13 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl_node.ring.partition_map import PartitionMap as PartitionMap
     from kvctl_node.ring.partitioner import PlacedKeys as PlacedKeys
 
-_install_aliases(__name__, _aliases.MODULES, _aliases.NAMES)
+_install_aliases(__name__, _aliases.MODULES, _aliases.NAMES, _aliases.PACKAGES)
 
 _EXPORTS = {
     "kvctl.api": ("Cluster",),
-    "kvctl.check.guarantees": ("Guarantee",),
-    "kvctl.check.history.operation": ("Fault", "Operation", "Outcome"),
-    "kvctl.check.verdict": ("Finding", "Result", "Verdict", "Violation"),
+    "kvctl.extensions.check.guarantees": ("Guarantee",),
+    "kvctl.extensions.check.history.operation": ("Fault", "Operation", "Outcome"),
+    "kvctl.extensions.check.verdict": ("Finding", "Result", "Verdict", "Violation"),
     "kvctl.client.async_client": ("AsyncClient",),
     "kvctl.client.batch": ("Batch",),
     "kvctl.client.batch_protocols": ("BatchRequest", "WriteBatch"),
@@ -233,11 +234,11 @@ _EXPORTS = {
         "WaitTimeoutError",
         "WrongEngineError",
     ),
-    "kvctl.gateway.http.settings": ("HttpGatewaySettings",),
+    "kvctl.gateway.http_settings": ("HttpGatewaySettings",),
     "kvctl.gateway.settings": ("GatewaySettings",),
     "kvctl.paths": ("ClusterDirectory", "MadeAt"),
-    "kvctl.simtest.search.decorator": ("simulate",),
-    "kvctl.simtest.search.simulation": ("RunOutcome", "Simulation"),
+    "kvctl.extensions.simulate.search.decorator": ("simulate",),
+    "kvctl.extensions.simulate.search.simulation": ("RunOutcome", "Simulation"),
     "kvctl.schemas.base": ("Document",),
     "kvctl.schemas.cluster": (
         "BlockedBy",
@@ -323,6 +324,8 @@ if not TYPE_CHECKING:
 
 
 def __getattr__(name: str) -> Any:
+    if (path := f"{__name__}.{name}") in _aliases.PACKAGES:
+        return import_module(path)
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = globals()[name] = getattr(import_module(_MODULES[name]), name)

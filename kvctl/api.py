@@ -46,7 +46,7 @@ from kvctl.engine.restore_health import recover
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.gateway_types import HTTP, REDIS
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory, home_directory
 from kvctl.processes.discovery import GRACE_S
@@ -66,8 +66,8 @@ from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.link_fault import LinkFault
 
 if TYPE_CHECKING:
-    from kvctl.check.verdict import Verdict
     from kvctl.client.async_client import AsyncClient
+    from kvctl.extensions.check.verdict import Verdict
 
 RECENT_REQUESTS_MAX = 40
 """The number of recent requests that a client keeps for failure reports."""
@@ -871,7 +871,7 @@ class Cluster:
             `KvctlError`: A node is stopped, or `out` cannot be written.
         """
         # Imported here so that other uses of this class do not load the checkers.
-        from kvctl.harness.api import check_cluster  # noqa: PLC0415
+        from kvctl.extensions.check_runner.api import check_cluster  # noqa: PLC0415
 
         directory = None if out is None else Path(out)
         return check_cluster(

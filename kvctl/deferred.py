@@ -7,10 +7,10 @@ By default, the process waits until the given time and runs the action that
 deleted. A flag selects another role:
 
 * `--see-members-through`: finalize a membership change that no command is waiting for.
-* `--autoscale`: run one of the two processes of `kvctl.autoscaler`.
-* `--gateway`: run the Redis gateway, `kvctl.gateway`.
-* `--http-gateway`: run the HTTP gateway, `kvctl.gateway.http`. It has its own flag because release
-  0.3.0 takes every process with `--gateway` for the Redis gateway.
+* `--autoscale`: run one of the two processes of `kvctl.extensions.autoscaler`.
+* `--gateway`: run the Redis gateway, `kvctl.extensions.gateways.redis`.
+* `--http-gateway`: run the HTTP gateway, `kvctl.extensions.gateways.http`. It has its own flag
+  because release 0.3.0 takes every process with `--gateway` for the Redis gateway.
 
 The module name and flags must not change, because running processes are found by their command
 line, even across an upgrade. A scheduled action imports its code before it
@@ -55,16 +55,16 @@ def main(arguments: list[str] | None = None) -> int:
     caller = Caller("kvctl background task", _LOCK_WAIT_S)
     try:
         if options.autoscale:
-            from kvctl.autoscaler.daemon import run_autoscaler  # noqa: PLC0415 - an extension
+            from kvctl.extensions.autoscaler.daemon import run_autoscaler  # noqa: PLC0415 - an extension
 
             selected = EngineOptions(directory.name, caller=caller, home=directory.home)
             run_autoscaler(options.autoscale, BuiltinEngine(selected))
         elif options.gateway:
-            from kvctl.gateway.redis.server import run_gateway  # noqa: PLC0415 - an extension
+            from kvctl.extensions.gateways.redis.server import run_gateway  # noqa: PLC0415 - an extension
 
             run_gateway(directory)
         elif options.http_gateway:
-            from kvctl.gateway.http.server import run_http_gateway  # noqa: PLC0415 - needs aiohttp
+            from kvctl.extensions.gateways.http.server import run_http_gateway  # noqa: PLC0415 - needs aiohttp
 
             run_http_gateway(directory)
         elif options.see_members_through:

@@ -9,13 +9,13 @@ import sys
 from pathlib import Path
 
 from browser_lab.notices import license_notices
-from kvctl.lab.examples import EXAMPLES, example_summary
-from kvctl.lab.puzzles.files import FILE_BYTES_MAX
-from kvctl.lab.puzzles.puzzle import all_puzzles
+from kvctl.extensions.lab.examples import EXAMPLES, example_summary
+from kvctl.extensions.lab.puzzles.files import FILE_BYTES_MAX
+from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
-SOURCE = ROOT / "kvctl/lab/browser"
+SOURCE = ROOT / "kvctl/extensions/lab/browser"
 REQUIREMENTS = ("msgspec", "textual")
 VENDORED = {
     # Some servers do not know the media type of `.mjs`, and browsers then refuse the module.

@@ -24,7 +24,9 @@ UNUSED = re.compile(
     r"""
     pygments/lexers/(?!__init__|_mapping|python|special)  # Only tracebacks are highlighted.
     | textual/(demo|tree-sitter)/
-    | kvctl/(cassandra|demos|gateway|harness|pytest_plugin|simtest|stores|lab/browser/static)/
+    | kvctl/(demos|gateway)/
+    | kvctl/extensions/(cassandra|check_runner|gateways|pytest_plugin|simulate|targets)/
+    | kvctl/extensions/lab/(browser/static|demos)/
     | kvctl/manual/(guides/|reference/(?!dashboard))
     | (bin|_pyrepl|dbm|multiprocessing|pydoc_data|unittest|wsgiref|xml|xmlrpc)/
     | (_pydatetime|_pydecimal|_pyio|doctest|imaplib|mailbox|pdb|pickletools|pydoc)\.py
@@ -40,7 +42,7 @@ async def startup_modules() -> set[str]:
     """Start the lab without a terminal, and return the names of all loaded modules."""
     sys.dont_write_bytecode = True
     sys.path.insert(0, str(PACKAGES))
-    session = import_module("kvctl.lab.browser.session")
+    session = import_module("kvctl.extensions.lab.browser.session")
     app = session.Activity(session.Source("puzzle", "1"), {}, Path("/tmp")).create_app()
     async with app.run_test() as pilot:
         await pilot.press("p")

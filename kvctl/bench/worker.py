@@ -33,7 +33,7 @@ from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
-    from kvctl.stores.client_adapter import StoreClient
+    from kvctl.extensions.targets.client_adapter import StoreClient
 
 GO = "go"
 _ERROR_TYPES: dict[int, type[StoreError]] = {
@@ -53,7 +53,7 @@ class WorkerConfig(msgspec.Struct, frozen=True):
     options: WorkloadOptions
     cluster: str = ""
     target: str = ""
-    """The URL of an external store to use instead of a cluster (see `kvctl.stores.registry`)."""
+    """The URL of an external store to use instead of a cluster; see `kvctl.extensions.targets`."""
     timeout_s: float = DEFAULT_TIMEOUT_S
     dc: str | None = None
     """The client's data center."""
@@ -74,7 +74,7 @@ class WorkerConfig(msgspec.Struct, frozen=True):
         return connect(self.cluster, timeout_s=self.timeout_s, dc=self.dc, level=self.level)
 
     def _connect_external(self, url: StoreUrl) -> StoreClient:
-        from kvctl.stores import client_adapter, registry, target  # noqa: PLC0415 - an extension
+        from kvctl.extensions.targets import client_adapter, registry, target  # noqa: PLC0415 - an extension
 
         options = target.RequestOptions(self.r, self.w, self.level, self.dc, self.timeout_s)
         client = client_adapter.StoreClient(registry.open_url(url, options))

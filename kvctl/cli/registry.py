@@ -225,7 +225,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             step_kind="forbidden",
         ),
         "lab": CommandEntry(
-            "kvctl.lab.cli",
+            "kvctl.extensions.lab.cli",
             "Step through a simulated cluster one message at a time.",
             subcommands={
                 "open": "Step through a simulated cluster one message at a time.",
@@ -332,7 +332,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_harmless=True,
         ),
         "check": CommandEntry(
-            "kvctl.cli.commands.check",
+            "kvctl.extensions.check_runner.cli",
             "Test a store's consistency guarantees under injected faults.",
         ),
         "bench": CommandEntry(

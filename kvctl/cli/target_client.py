@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from kvctl.cli.context import Invocation
     from kvctl.cli.options import DcOptions
     from kvctl.client import KeyValueClient
-    from kvctl.stores.client_adapter import StoreClient
+    from kvctl.extensions.targets.client_adapter import StoreClient
     from kvctl_node.config.data_centers import Quorum
 
 
@@ -28,8 +28,8 @@ def connect_target(
     run: Invocation, target: str, at: DcOptions, *, r: Quorum | None = None, w: Quorum | None = None
 ) -> AbstractContextManager[StoreClient]:
     """Connect as `connect` does, to a `target` that is not empty."""
-    from kvctl.stores.client_adapter import connect_external  # noqa: PLC0415 - an extension
-    from kvctl.stores.target import RequestOptions  # noqa: PLC0415
+    from kvctl.extensions.targets.client_adapter import connect_external  # noqa: PLC0415 - an extension
+    from kvctl.extensions.targets.target import RequestOptions  # noqa: PLC0415
 
     at.reject_explicit_quorums(r, w)
     return connect_external(target, RequestOptions(r, w, at.level, at.dc, run.options.timeout))

@@ -1,7 +1,8 @@
 """The interfaces through which a client reaches its clocks, its randomness and the network.
 
-`zmq_transport.system_environment` supplies the real ones, and `kvctl.sim` supplies simulated ones.
-The request path uses nothing else, so a simulated client's behavior depends only on its seed.
+`zmq_transport.system_environment` supplies the real ones, and `kvctl.extensions.simulated_cluster`
+supplies simulated ones. The request path uses nothing else, so a simulated client's behavior
+depends only on its seed.
 """
 
 from __future__ import annotations

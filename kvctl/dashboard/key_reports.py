@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.key_log import KeyLog
+from kvctl.analysis.keys.key_log import KeyLog
 from kvctl_node.protocol.events import read_event
 
 if TYPE_CHECKING:

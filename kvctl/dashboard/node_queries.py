@@ -13,11 +13,11 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.analysis.cluster_view.observation import AutoscaleReport, ConflictScan, KeyConflict
-from kvctl.analysis.hinted_keys import HintedKeys, fetch_hinted_keys
-from kvctl.analysis.key_conflict import to_key_conflict
-from kvctl.analysis.key_history import Write
-from kvctl.analysis.merkle_diff import TreeComparison, TreePosition
-from kvctl.analysis.merkle_lookup import fetch_comparison
+from kvctl.analysis.keys.hinted_keys import HintedKeys, fetch_hinted_keys
+from kvctl.analysis.keys.key_conflict import to_key_conflict
+from kvctl.analysis.keys.key_history import Write
+from kvctl.analysis.merkle.merkle_diff import TreeComparison, TreePosition
+from kvctl.analysis.merkle.merkle_lookup import fetch_comparison
 from kvctl.client import ScanGaps
 from kvctl.client.client import ExemptClient
 from kvctl.cluster.engine import BuiltinEngine

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
 
-from kvctl.analysis.availability import Ranges, request_model, ring_availability
 from kvctl.analysis.cluster_view.connectivity import (
     Sides,
     broken_links,
@@ -16,8 +15,9 @@ from kvctl.analysis.cluster_view.connectivity import (
     observed_lateness,
 )
 from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, Condition
-from kvctl.analysis.interventions import Intervention
-from kvctl.analysis.request_model import AVAILABLE, RangeHealth, RequestModel
+from kvctl.analysis.health.availability import Ranges, request_model, ring_availability
+from kvctl.analysis.health.request_model import AVAILABLE, RangeHealth, RequestModel
+from kvctl.analysis.timeline.interventions import Intervention
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.convergence import Convergence, convergence
 from kvctl.dashboard.model.fault_summary import lettered_sides, letters_by_node, link_problems

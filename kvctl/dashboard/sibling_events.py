@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.analysis.key_history import Write, parse_write
+from kvctl.analysis.keys.key_history import Write, parse_write
 from kvctl.processes.log_tail import LogTail
 from kvctl_node.protocol.events import read_event
 

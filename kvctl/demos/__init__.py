@@ -24,11 +24,9 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `pipelines`: finds the processes that read another one's output.
 * `recorded_main`: the entry point of a command that runs in a subprocess.
 * `workload`: runs `bench` or a program in the background.
-* `lab_backend`: runs the commands in `kvctl.lab` instead of on real nodes.
 * `runner`: executes the steps and reaches a verdict.
 * `transcript`: formats a command's output for display.
-* `console_reporter`, `dashboard_reporter` and `lab_reporter`: show the transcript on the console,
-  on the dashboard and in the lab.
+* `console_reporter` and `dashboard_reporter`: show the transcript on the console and the dashboard.
 * `dashboard_views`: what the dashboard shows for each step.
 * `play`: entry points that combine a fixture, a runner and a reporter.
 """

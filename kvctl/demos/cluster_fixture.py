@@ -18,7 +18,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from kvctl.analysis.quorum_summary import describe_configured_sizes
+from kvctl.analysis.health.quorum_summary import describe_configured_sizes
 from kvctl.api import Cluster
 from kvctl.demos.command_executor import CommandResult, Execute, run_on_cluster, temporary_env
 from kvctl.demos.scenario import Scenario

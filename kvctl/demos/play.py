@@ -81,11 +81,11 @@ def run_scenario_in_lab(scenario: Scenario, out: Output) -> Result:
 
     Raise `KeyboardInterrupt` if the user quits the UI early.
     """
-    from kvctl.demos.lab_backend import create_lab_run, create_lab_runner  # noqa: PLC0415 - loads the nodes' own code
+    from kvctl.extensions.lab.demos.backend import create_lab_run, create_lab_runner  # noqa: PLC0415 - loads the nodes' own code
 
     if out.is_terminal and sys.stdin.isatty() and not (out.is_json or out.quiet):
         check_terminal()
-        from kvctl.demos.lab_reporter import run_in_lab_app  # noqa: PLC0415 - Textual takes half a second
+        from kvctl.extensions.lab.demos.reporter import run_in_lab_app  # noqa: PLC0415 - Textual takes half a second
 
         return run_in_lab_app(scenario)
     description = ["Running in the lab, on a simulated cluster."]

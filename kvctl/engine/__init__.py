@@ -2,9 +2,9 @@
 
 Commands, the dashboard and `kvctl.Cluster` all reach a cluster through an `Engine`. A command
 declares the `Capability` that it needs, and never checks which engine it has. This package imports
-no engine: the built-in one is in `kvctl.cluster`, and Cassandra's is in `kvctl.cassandra`. To add
-an engine, subclass `Engine`, list its capabilities, implement their methods, and add it to the
-table in `registry`.
+no engine: the built-in one is in `kvctl.cluster`, and Cassandra's is in
+`kvctl.extensions.cassandra`. To add an engine, subclass `Engine`, list its capabilities, implement
+their methods, and add it to the table in `registry`.
 
 The interface:
 

@@ -39,9 +39,9 @@ class EngineEntry(NamedTuple):
 ENGINES = {
     DEFAULT_ENGINE: EngineEntry("kvctl.cluster.engine:BuiltinEngine"),
     "cassandra": EngineEntry(
-        local="kvctl.cassandra.local.engine:LocalCassandraEngine",
-        url="kvctl.cassandra.engine:CassandraEngine",
-        inventory="kvctl.cassandra.local.ls_doctor",
+        local="kvctl.extensions.cassandra.local.engine:LocalCassandraEngine",
+        url="kvctl.extensions.cassandra.engine:CassandraEngine",
+        inventory="kvctl.extensions.cassandra.local.ls_doctor",
     ),
 }
 

@@ -1,7 +1,7 @@
-"""Gateways that serve the cluster to Redis and HTTP clients, each from its own process.
+"""The settings of the Redis and HTTP gateways, whose servers are in `kvctl.extensions.gateways`.
 
-The `redis` and `http` packages are the two gateways. `gateway_types` describes both to
-`kvctl.cluster.lifecycle.sidecars`, which starts and stops their processes. `settings` holds the
-Redis gateway's configuration, and the code that stores either gateway's settings. `error_log` keeps
-the latest error replies of both.
+* `settings`: the Redis gateway's settings, and the code that stores those of either gateway.
+* `http_settings`: the HTTP gateway's settings.
+* `gateway_types`: describes both gateways to `kvctl.cluster.lifecycle.sidecars`, which starts and
+  stops their processes.
 """

@@ -12,7 +12,7 @@ from urllib.parse import quote
 import msgspec
 
 from kvctl.errors import NodeStartError
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings, load_settings, save_settings
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl.text.install_hints import extra_hint

@@ -4,7 +4,8 @@
     etcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT...]
     cassandra://[USER@]HOST[,HOST...][:PORT][/KEYSPACE][?dc=NAME&level=LEVEL]
 
-`rediss://` and `etcds://` add TLS, whose settings are in the query (see `kvctl.stores.tls`).
+`rediss://` and `etcds://` add TLS, whose settings are in the query (see
+`kvctl.extensions.targets.tls`).
 
 An IPv6 address is written in brackets: `cassandra://[::1]:9042`.
 

@@ -23,11 +23,11 @@ from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import Cluster
 
 import kvctl
-from kvctl.cassandra.engine import CassandraEngine
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
-from kvctl.stores.cassandra.auth import given_credentials
-from kvctl.stores.cassandra.schema import table_name
+from kvctl.extensions.cassandra.engine import CassandraEngine
+from kvctl.extensions.targets.cassandra.auth import given_credentials
+from kvctl.extensions.targets.cassandra.schema import table_name
 from kvctl.text.store_url import split_server
 from tests.benchmarks.report import describe_machine
 

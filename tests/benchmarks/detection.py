@@ -17,12 +17,12 @@ from functools import partial
 from typing import NamedTuple
 from unittest.mock import patch
 
-from kvctl.check import Result
-from kvctl.harness import runner
-from kvctl.harness.options import Plan
-from kvctl.stores.fault_schedule import FaultKind
+from kvctl.extensions.check import Result
+from kvctl.extensions.check_runner import runner
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.targets.fault_schedule import FaultKind
 from tests.support.checked_runs import run_check
-from tests.unit.harness.defective_target import Defect, DefectiveTarget
+from tests.unit.extensions.check_runner.defective_target import Defect, DefectiveTarget
 
 RATES_HZ = {"`--rate 10`": 10.0, "`--rate 30`": 30.0, "No rate limit": 0.0}
 LATENCY_S = 0.005

@@ -35,7 +35,7 @@ from redis import Redis
 
 from kvctl import Cluster
 from kvctl.cluster.processes.temporary_home import TemporaryHome
-from kvctl.stores.etcd import request_server
+from kvctl.extensions.targets.etcd import request_server
 from kvctl.text.store_url import parse_url
 from tests.benchmarks.report import describe_machine
 from tests.cluster.check.external_stores import etcd_cluster, processes_in, redis_server

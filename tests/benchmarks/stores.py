@@ -13,13 +13,13 @@ from redis import Redis
 
 import kvctl
 from kvctl.bench.echo_baseline import wait_for_compaction
-from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
-from kvctl.cassandra.local.keyspace import serving_url
-from kvctl.cassandra.local.processes import find_processes
+from kvctl.extensions.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
+from kvctl.extensions.cassandra.local.keyspace import serving_url
+from kvctl.extensions.cassandra.local.processes import find_processes
+from kvctl.extensions.targets.client_adapter import StoreClient, connect_external
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import cluster_directory
-from kvctl.stores.client_adapter import StoreClient, connect_external
-from kvctl.stores.target import RequestOptions
 from tests.benchmarks.loads import (
     WORKLOADS,
     BenchLoad,
@@ -150,7 +150,9 @@ def start_cassandra(stack: ExitStack) -> list[Load]:
         for process in find_processes()
         if process.directory.is_relative_to(home)
     ]
-    from kvctl.stores.cassandra.target import CassandraTarget  # needs the optional driver
+    from kvctl.extensions.targets.cassandra.target import (
+        CassandraTarget,  # needs the optional driver
+    )
 
     url = serving_url(LocalCluster(CassandraDirectory(cluster_directory(cluster.name, home).path)))
     return [_cassandra_load(stack, StoreClient(CassandraTarget(url, _CASSANDRA_OPTIONS)), pids)]

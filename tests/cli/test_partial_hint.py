@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.cli.render.partial_scans import reporting_gaps
 from kvctl.engine.capabilities import Capability
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import ScanDone
 

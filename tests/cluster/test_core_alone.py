@@ -46,7 +46,7 @@ def test_the_core_works_without_the_extensions(
     (tmp_path / "sitecustomize.py").write_text(STARTUP_HOOK)
     monkeypatch.setenv("PYTHONPATH", f"{tmp_path}{os.pathsep}{ROOT}")
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
-    assert "kvctl.lab is blocked" in shell("kvctl lab --help", exit_code=74).stderr
+    assert "kvctl.extensions.lab is blocked" in shell("kvctl lab --help", exit_code=74).stderr
 
     shell("kvctl up")
     try:

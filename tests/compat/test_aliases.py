@@ -3,7 +3,9 @@
 import subprocess
 import sys
 from importlib import import_module
+from importlib.util import find_spec
 from operator import attrgetter
+from pkgutil import iter_modules
 
 import pytest
 
@@ -32,6 +34,16 @@ def test_old_module_paths_are_the_current_modules():
             assert import_module(old).__name__ == current
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("old", "current"), aliases.PACKAGES.items())
+def test_a_moved_package_keeps_its_modules_at_the_old_path(old, current):
+    package = import_module(current)
+    assert import_module(old) is package
+    for module in iter_modules(package.__path__):
+        assert find_spec(f"{old}.{module.name}").origin.startswith(package.__path__[0])
+    assert find_spec(f"{old}.no_such_module") is None
+
+
 def test_old_names_are_the_current_objects():
     for path, names in NAMES.items():
         for old, current in names.items():
@@ -54,7 +66,20 @@ def test_unknown_modules_and_names_are_still_errors():
         "from kvctl_node.ring import claim",
         "from kvctl.cluster.doctor import examine",
         "import kvctl.schemas.cluster; kvctl.schemas.cluster.DownDocument",
+        "import kvctl; kvctl.check.HistoryError",
+        "import kvctl.gateway; kvctl.gateway.redis",
+        "import kvctl.sim.cluster; kvctl.sim.cluster.SimulatedCluster",
+        "from kvctl.gateway.http import settings; settings.HttpGatewaySettings",
+        "from kvctl.lab.steps import air; assert air.__name__.endswith('.in_flight')",
+        "from kvctl.lab.claims import claim",
     ],
 )
 def test_an_old_path_works_as_the_first_import(statement):
     subprocess.run([sys.executable, "-c", statement], check=True)
+
+
+def test_an_old_path_runs_as_a_script():
+    command = [sys.executable, "-m", "kvctl.cassandra.local.install", "1.0"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert "unsupported Cassandra version '1.0'" in done.stderr

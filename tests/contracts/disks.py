@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Protocol
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.storage.engine import SqliteStorageEngine

@@ -15,7 +15,7 @@ from itertools import cycle
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.config import LimitsConfig, QuorumConfig, RepairConfig
 from kvctl_node.protocol import consensus_messages as consensus

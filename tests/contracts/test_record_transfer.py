@@ -13,7 +13,7 @@ from typing import get_args
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log

@@ -18,11 +18,11 @@ import pytest
 import redis
 
 import kvctl
-from kvctl.gateway.redis.resp_encoder import encode
+from kvctl.extensions.gateways.redis.resp_encoder import encode
 from tests.support.ports import free_ports
 from tests.support.redis_programs import PORT
 from tests.support.waiting import attempts
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 pytestmark = [
     pytest.mark.slow,

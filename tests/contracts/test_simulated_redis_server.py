@@ -14,7 +14,7 @@ import pytest
 import redis
 
 import kvctl
-from kvctl.gateway.redis.resp_encoder import encode
+from kvctl.extensions.gateways.redis.resp_encoder import encode
 from tests.cluster.check.external_stores import redis_server
 from tests.support.queue_programs import QUEUES, process_orders
 
@@ -68,7 +68,7 @@ def normalize(words, reply, queued):
 
 def record_runs(name, monkeypatch):
     """Return each run's commands, as (session, time, words, outcome) in order of execution."""
-    from kvctl.simtest.redis.fakeredis_server import _Session
+    from kvctl.extensions.simulate.redis.fakeredis_server import _Session
 
     runs, execute = defaultdict(list), _Session.execute
 

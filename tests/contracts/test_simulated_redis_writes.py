@@ -6,7 +6,7 @@ import pytest
 import redis
 
 import kvctl
-from kvctl.gateway.redis.dispatch import COMMANDS
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS
 from tests.cluster.check.external_stores import redis_server
 from tests.support.redis_programs import store
 

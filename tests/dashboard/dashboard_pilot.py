@@ -27,8 +27,8 @@ from kvctl.analysis.cluster_view.observation import (
     KeyConflict,
     Observation,
 )
-from kvctl.analysis.hinted_keys import HintedKeys
-from kvctl.analysis.merkle_diff import LevelDiff, TreeComparison, TreePosition, trace_path
+from kvctl.analysis.keys.hinted_keys import HintedKeys
+from kvctl.analysis.merkle.merkle_diff import LevelDiff, TreeComparison, TreePosition, trace_path
 from kvctl.client.results import make_version
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.actions.key_requests import Dot

@@ -25,8 +25,8 @@ from kvctl.dashboard.model.repairs import current_repairs
 from kvctl.dashboard.node_queries import Lookups
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from tests.dashboard.animated_svg import animated_svg
 
 PICTURES = Path(__file__).parents[2] / ".github/pictures"

@@ -44,7 +44,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     put_observation,
     view_after,
 )
-from tests.unit.analysis.test_copy_table import compare, holds, write
+from tests.unit.analysis.keys.test_copy_table import compare, holds, write
 
 
 def degraded_cluster() -> list[Observation]:

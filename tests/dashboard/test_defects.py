@@ -17,9 +17,9 @@ from kvctl.dashboard.key_opener import KeyOpener
 from kvctl.dashboard.lookup_runner import look_up_guarded
 from kvctl.dashboard.pages.nodes import NodesPage
 from kvctl.dashboard.widgets.fixed_table import FixedTable
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.lab.tui.app import LabApp
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, busy_cluster, run_dashboard
 
 pytestmark = pytest.mark.slow

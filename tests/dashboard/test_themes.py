@@ -18,8 +18,8 @@ from textual.color import Color, rgb_to_lab
 import kvctl
 from kvctl.dashboard.themes import TRANSLATIONS, theme_filters
 from kvctl.dashboard.widgets import glyphs
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import Dashboard, run_app, run_dashboard
@@ -238,7 +238,7 @@ def test_the_selected_item_of_every_list_is_marked_and_readable(
 
 def test_every_color_in_the_source_has_a_translation() -> None:
     package = Path(kvctl.__file__).parent
-    sources = [*package.glob("dashboard/**/*.py"), *package.glob("lab/tui/*.py")]
+    sources = [*package.glob("dashboard/**/*.py"), *package.glob("extensions/lab/tui/*.py")]
     colors = [
         color
         for path in sources

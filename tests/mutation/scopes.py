@@ -32,8 +32,6 @@ _NODE_CODE = (
 _BACKUP_CODE = [Path("kvctl/transfer", name) for name in ("backup.py", "restore.py")]
 
 _CLIENT_CODE = (
-    "check/analyze.py",
-    "check/checkers",
     "cli/commands/backup.py",
     "cli/commands/restore.py",
     "cli/commands/conflicts.py",
@@ -65,12 +63,14 @@ _CLIENT_CODE = (
     "dashboard/actions/key_requests.py",
     "dashboard/key_browser/typed_edits.py",
     "errors.py",
-    "gateway/http/preconditions.py",
-    "gateway/http/routes.py",
-    "gateway/redis/atomic_commands.py",
-    "gateway/redis/block_commit.py",
-    "gateway/redis/key_commands.py",
-    "gateway/redis/read_modify_write.py",
+    "extensions/check/analyze.py",
+    "extensions/check/checkers",
+    "extensions/gateways/http/preconditions.py",
+    "extensions/gateways/http/routes.py",
+    "extensions/gateways/redis/atomic_commands.py",
+    "extensions/gateways/redis/block_commit.py",
+    "extensions/gateways/redis/key_commands.py",
+    "extensions/gateways/redis/read_modify_write.py",
     "transfer/writes/backpressure.py",
     "transfer/backup.py",
     "transfer/writes/bulk_delete.py",
@@ -119,11 +119,11 @@ SCOPES = {
     "dashboard": [Path("kvctl", name) for name in _DASHBOARD_CODE],
     "stores": [
         Path("kvctl/text/store_url.py"),
-        *(Path("kvctl/stores", name) for name in _STORES_CODE),
+        *(Path("kvctl/extensions/targets", name) for name in _STORES_CODE),
     ],
     "guesses": [Path("kvctl/cli/guesses")],
     "membership": [Path("kvctl/cluster/membership")],
-    "simulate-guards": [Path("kvctl/simtest", name) for name in _GUARD_CODE],
+    "simulate-guards": [Path("kvctl/extensions/simulate", name) for name in _GUARD_CODE],
 }
 
 
@@ -138,4 +138,6 @@ SCOPES["node-rest"] = _remaining(
     "node/kvctl_node",
     "causality consensus coordinator core membership replication ring storage topology",
 )
-SCOPES["client-rest"] = _remaining("kvctl", "check client gateway transfer")
+SCOPES["client-rest"] = _remaining(
+    "kvctl", "client extensions/check extensions/gateways gateway transfer"
+)

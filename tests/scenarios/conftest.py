@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutKind
 from kvctl_node.protocol.peer_messages import PeerMessage

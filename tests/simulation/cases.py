@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import QuorumConfig, RepairConfig
 from tests.simulation import mutants, released_bugs
 from tests.simulation.crdt import mutants as crdt_mutants

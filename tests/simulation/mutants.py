@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.sim import hosts
-from kvctl.sim.hosts import CrashMoment, Host, SimulatedHosts
+from kvctl.extensions.simulated_cluster import hosts
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment, Host, SimulatedHosts
 from kvctl_node.causality import dvvset, idempotency
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
 from kvctl_node.causality.dvvset import (

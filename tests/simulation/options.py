@@ -22,7 +22,7 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import (
     ClusterConfig,
     LimitsConfig,

@@ -22,7 +22,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zlib import crc32
 
-from kvctl.sim.driver import Driver, Task
+from kvctl.extensions.simulated_cluster.driver import Driver, Task
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequest
 from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.options import Fault, Options

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from kvctl.sim.cluster import SimulatedCluster, expect_reply
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster, expect_reply
 from kvctl_node.causality.dvvset import decode_context
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.consensus_messages import MapAccepted

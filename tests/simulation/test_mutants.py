@@ -9,7 +9,7 @@ from itertools import permutations
 import pytest
 
 from kvctl.client import Pending
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import QuorumConfig
 from tests.simulation import mutants, released_bugs
 from tests.simulation.cases import CASES, Case, read_pins, three_nodes

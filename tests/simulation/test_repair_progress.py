@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import pytest
 
-from kvctl.analysis.merkle_diff import TreeLevel, TreePosition
-from kvctl.analysis.merkle_lookup import fetch_comparison, fetch_level
+from kvctl.analysis.merkle.merkle_diff import TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_lookup import fetch_comparison, fetch_level
 from kvctl.dashboard.model.repairs import current_repairs
 from kvctl.engine.repair_progress import RepairProgress
 from kvctl_node.config import RepairConfig

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from kvctl.sim.hosts import Host
+from kvctl.extensions.simulated_cluster.hosts import Host
 from kvctl_node.coordinator.request_meter import REPORT_INTERVAL_S
 from kvctl_node.core.node import Node
 from kvctl_node.errors import FailureKind

@@ -1,6 +1,6 @@
 """A shorthand for the tests that need only the result of `kvctl check`."""
 
-from kvctl.harness.runner import checked_run
+from kvctl.extensions.check_runner.runner import checked_run
 
 
 def run_check(plan, **options):

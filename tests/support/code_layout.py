@@ -1,43 +1,57 @@
-"""The tables of packages in CONTRIBUTING.md, which the architecture tests enforce."""
+"""The documented order of the packages, which the architecture tests enforce.
+
+CONTRIBUTING.md tabulates the core, and the overview of `kvctl.extensions` the extensions.
+"""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-GUIDE = Path(__file__).parents[2] / ".github" / "CONTRIBUTING.md"
-TABLES = ("kvctl_node", "kvctl", "extensions")
-"""The subjects of the tables, in order."""
+ROOT = Path(__file__).parents[2]
+TABLES = ("kvctl_node", "kvctl")
+"""The subjects of the tables in CONTRIBUTING.md, in order."""
+EXTENSIONS = "kvctl.extensions"
+GLUE = "glue"
+"""The layer of the modules that connect the extensions to the commands and demos."""
+
+_OVERVIEW = (ROOT / "kvctl/extensions/__init__.py").read_text(encoding="utf-8")
+_GLUE_PREFIXES = tuple(
+    f"{EXTENSIONS}.{name}."
+    for name in re.findall(r"`(\w+\.\w+)`", _OVERVIEW.partition("owns the glue")[2])
+)
 
 
-def table_rows(table: str) -> list[list[list[str]]]:
-    """Return the names in backticks for each cell of each row of a table."""
-    guide = GUIDE.read_text(encoding="utf-8")
+def table_rows(table: str) -> list[list[str]]:
+    """Return the packages on each row of a table."""
+    guide = (ROOT / ".github/CONTRIBUTING.md").read_text(encoding="utf-8")
     tables = re.findall(r"^\| Package \|.*\n.*\n((?:\|.*\n)+)", guide, re.MULTILINE)
     rows = tables[TABLES.index(table)].splitlines()
-    return [[re.findall(r"`([\w.]+)`", cell) for cell in row.split("|")[1:-1]] for row in rows]
+    return [re.findall(r"`(\w+)`", row.split("|")[1]) for row in rows]
 
 
 def documented_layers(package: str) -> dict[str, tuple[int, ...]]:
-    """Return the layer of each subpackage. A package imports no layer that compares greater.
+    """Return the rank of each layer. A layer imports no layer whose rank compares greater.
 
-    An extension ranks just above the core package that it builds on.
+    An extension ranks just above the core package that it builds on, and glue ranks above all.
     """
-    layers = {
-        name: (number,) for number, (names, _) in enumerate(table_rows(package)) for name in names
-    }
+    rows = table_rows(package)
+    layers = {name: (number,) for number, names in enumerate(rows) for name in names}
     if package == "kvctl":
-        for number, (names, [base], _) in enumerate(table_rows("extensions")):
-            layers |= {name: (*layers[base], number) for name in names if "." not in name}
+        extensions = re.findall(r"^    ([a-z_]+) +([a-z_]+)  ", _OVERVIEW, re.MULTILINE)
+        for number, (name, base) in enumerate(extensions):
+            layers[f"extensions.{name}"] = (*layers[base], number)
+        layers |= {"extensions": (0,), GLUE: (len(rows),)}
     return layers
 
 
-EXTENSIONS = tuple(f"kvctl.{name}" for names, *_ in table_rows("extensions") for name in names)
-CORE_INSIDE_EXTENSIONS = ("kvctl.gateway.http", "kvctl.gateway.http.settings")
-"""The HTTP gateway's settings, which are public at this path, and the package that holds them."""
+def layer_of(module: str) -> str:
+    """Return the layer of a module, such as `cli`, `extensions.lab` or `GLUE`."""
+    if f"{module}.".startswith(_GLUE_PREFIXES):
+        return GLUE
+    return ".".join(module.split(".")[1 : 3 if is_extension(module) else 2])
 
 
 def is_extension(module: str) -> bool:
     """Return True if the named module belongs to an extension."""
-    prefixes = tuple(f"{package}." for package in EXTENSIONS)
-    return f"{module}.".startswith(prefixes) and module not in CORE_INSIDE_EXTENSIONS
+    return module.startswith(f"{EXTENSIONS}.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.protocol.consensus_messages import MapAccept, MapPrepare
 from kvctl_node.topology.cluster_map import Phase
 

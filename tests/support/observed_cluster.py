@@ -9,9 +9,9 @@ import msgspec
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.lab.steps.admin_client import LabAdminClient
-from kvctl.lab.tui.cluster_view import cluster_observation, node_observations
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.lab.steps.admin_client import LabAdminClient
+from kvctl.extensions.lab.tui.cluster_view import cluster_observation, node_observations
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import QuorumConfig
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.events import NodeEvent

@@ -17,9 +17,9 @@ from kvctl.client.client import Client, simulated_connect
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.base import EngineOptions
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.paths import cluster_directory, make_private_directory
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig
 from tests.simulation.operator.deployment import SimulatedDeployment
 

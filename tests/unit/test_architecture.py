@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.code_layout import documented_layers, is_extension
+from tests.support.code_layout import documented_layers, is_extension, layer_of
 
 pytestmark = pytest.mark.slow
 
@@ -86,14 +86,6 @@ IMPURE_FOR_KVCTL = (
 )
 LAYER_TABLES = ("kvctl_node", "kvctl")
 """The packages whose layers CONTRIBUTING.md tabulates."""
-EXTENSION_ADAPTERS = (
-    "kvctl.cli.commands.check",
-    "kvctl.cli.commands.load_external_store",
-    "kvctl.cli.commands.load_preview",
-    "kvctl.demos.lab_backend",
-    "kvctl.demos.lab_reporter",
-)
-"""Modules in core packages that serve only an extension, and so count as part of it."""
 EXTENSION_ENTRY_POINTS = {
     "kvctl",  # exports the public names on first use
     "kvctl.api",  # Cluster.check
@@ -260,15 +252,17 @@ def test_the_core_imports_no_module_that_performs_io() -> None:
 
 
 def subpackage_imports(package: str) -> dict[str, set[str]]:
-    """Map each subpackage or top-level module to the others that it imports, even for types.
+    """Map each layer to the others that it imports, even for types.
 
-    The package's own `__init__` is left out, because it re-exports from every subpackage.
+    The package's own `__init__` is left out, because it re-exports from every subpackage. So are
+    the extensions that the core's entry points load on demand.
     """
     imported: dict[str, set[str]] = {}
     for name, others in type_imports(package).items():
         if name != package:
-            source = name.split(".")[1]
-            targets = {other.split(".")[1] for other in others - {package}}
+            on_demand = extension_modules() if name in EXTENSION_ENTRY_POINTS else set()
+            source = layer_of(name)
+            targets = set(map(layer_of, others - {package} - on_demand))
             imported.setdefault(source, set()).update(targets - {source})
     return imported
 
@@ -276,7 +270,7 @@ def subpackage_imports(package: str) -> dict[str, set[str]]:
 @pytest.mark.parametrize("package", LAYER_TABLES)
 def test_layers_import_only_downward(package: str) -> None:
     layers, imported = documented_layers(package), subpackage_imports(package)
-    assert layers.keys() == imported.keys(), "update the table in .github/CONTRIBUTING.md"
+    assert layers.keys() == imported.keys(), "update CONTRIBUTING.md or extensions/__init__.py"
     assert [
         f"{source} imports {target}"
         for source, targets in imported.items()
@@ -287,7 +281,7 @@ def test_layers_import_only_downward(package: str) -> None:
 
 @cache
 def extension_modules() -> set[str]:
-    return {*filter(is_extension, map(module_name, sources("kvctl"))), *EXTENSION_ADAPTERS}
+    return set(filter(is_extension, map(module_name, sources("kvctl"))))
 
 
 def sources_outside_extensions() -> list[Path]:
@@ -304,7 +298,7 @@ def imports_extension(statement: ast.AST) -> bool:
 
 
 def names_extension(node: ast.AST) -> bool:
-    """Return True for a string such as "kvctl.lab.cli" or "kvctl.lab.cli:lab"."""
+    """Return True for a string such as "kvctl.extensions.lab.cli", also with ":lab"."""
     is_string = isinstance(node, ast.Constant) and isinstance(node.value, str)
     return is_string and node.value.partition(":")[0] in extension_modules()
 
@@ -335,7 +329,7 @@ def test_no_lower_layer_reaches_a_higher_one_through_the_public_names() -> None:
     assert [
         name
         for name, others in type_imports("kvctl").items()
-        if name != "kvctl" and "kvctl" in others and layers[name.split(".")[1]] <= layers["api"]
+        if name != "kvctl" and "kvctl" in others and layers[layer_of(name)] <= layers["api"]
     ] == []
 
 
@@ -350,14 +344,14 @@ def test_subpackages_have_no_import_cycles(package: str) -> None:
     assert modules_in_cycles(subpackage_imports(package)) == set()
 
 
-def test_the_parts_of_simtest_import_only_those_that_follow_them_in_its_overview() -> None:
-    overview = ast.get_docstring(parse_file(ROOT / "kvctl/simtest/__init__.py")) or ""
+def test_the_parts_of_simulate_import_only_those_that_follow_them_in_its_overview() -> None:
+    overview = ast.get_docstring(parse_file(ROOT / "kvctl/extensions/simulate/__init__.py")) or ""
     parts = re.findall(r"^\* `(\w+)`", overview, re.MULTILINE)
     assert [
         f"{source} imports {target}"
-        for source, targets in type_imports("kvctl/simtest").items()
+        for source, targets in type_imports("kvctl/extensions/simulate").items()
         for target in targets
-        if parts.index(target.split(".")[2]) < parts.index(source.split(".")[2])
+        if parts.index(target.split(".")[3]) < parts.index(source.split(".")[3])
     ] == []
 
 
@@ -394,8 +388,8 @@ def test_the_node_never_imports_kvctl() -> None:
 
 def test_kvctl_imports_only_allowed_node_modules() -> None:
     """The lab and the simulators are exempt because they run nodes in-process."""
-    exempt = ("lab", "sim", "simtest")
-    others = [path for path in sources("kvctl") if module_parts(path)[1] not in exempt]
+    exempt = ("extensions.lab", "extensions.simulated_cluster", "extensions.simulate")
+    others = [path for path in sources("kvctl") if ".".join(module_parts(path)[1:3]) not in exempt]
     assert imports_into(others, "kvctl_node", allowed=(*PURE_FOR_KVCTL, *IMPURE_FOR_KVCTL)) == []
 
 
@@ -409,8 +403,11 @@ def test_checkers_import_neither_clusters_nor_clients() -> None:
         "kvctl_node.config.parsing",
     )
     errors = ("kvctl.errors", "kvctl_node.errors")
-    allowed = ("kvctl.check", "kvctl.schemas.history", *errors, *text_helpers)
-    assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", allowed=allowed) == []
+    allowed = ("kvctl.extensions.check", "kvctl.schemas.history", *errors, *text_helpers)
+    assert (
+        imports_into(sources("kvctl/extensions/check"), "kvctl", "kvctl_node", allowed=allowed)
+        == []
+    )
 
 
 def test_analysis_imports_no_ui_and_reads_no_clock() -> None:
@@ -515,7 +512,7 @@ def test_no_function_has_more_than_sixty_lines() -> None:
 def test_cassandra_does_not_import_the_builtin_engine() -> None:
     imports = {
         (module_name(path), imported)
-        for path in sources("kvctl/cassandra")
+        for path in sources("kvctl/extensions/cassandra")
         for imported in file_imports(path, for_types=True)
         if imported.startswith("kvctl.cluster.")
     }

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.lab.assertions.parser import parse_assertion
-from kvctl.lab.steps.in_flight import parse_selector
+from kvctl.extensions.lab.assertions.parser import parse_assertion
+from kvctl.extensions.lab.steps.in_flight import parse_selector
 from kvctl.paths.format_marker import FormatMarker, MadeAt
 from kvctl.text.node_names import natural_order
 from kvctl.text.store_url import parse_url

@@ -104,9 +104,10 @@ def test_skipped_elsewhere(): pytest.skip("first run")
 def test_pytest_rewrites_the_assertions_of_users_but_not_those_of_kvctl(run):
     source = """
 def test_rewriting():
-    pytest.register_assert_rewrite("kvctl.sim", "kvctl_node.core", "kvctl.demos")
+    pytest.register_assert_rewrite("kvctl.extensions.simulated_cluster")
+    pytest.register_assert_rewrite("kvctl_node.core", "kvctl.demos")
     from importlib.util import find_spec
-    from kvctl.sim import hosts
+    from kvctl.extensions.simulated_cluster import hosts
     from kvctl_node.core import node
 
     assert "@pytest_ar" not in {*vars(hosts), *vars(node)}

@@ -11,7 +11,7 @@ from itertools import pairwise
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.snapshot import LOAD_MAX, ClientRun, LoadSample
-from kvctl.analysis.failure_periods import Span
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.protocol.request_counts import RequestCounts
 

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Sequence
 
 from kvctl.analysis.event_format import OUTAGE_KINDS, PACE_KINDS, RECOVERY_KINDS
-from kvctl.analysis.failure_periods import FAILURE_KIND, merge_reports
-from kvctl.analysis.interventions import INTERVENTION_KINDS
+from kvctl.analysis.timeline.failure_periods import FAILURE_KIND, merge_reports
+from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
 from kvctl_node.protocol.events import NodeEvent
 
 _TOPICS = {

@@ -15,7 +15,7 @@ from enum import Enum
 
 import msgspec
 
-from kvctl.analysis.write_clock import WriteClock
+from kvctl.analysis.keys.write_clock import WriteClock
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.status_warnings import StatusWarning
 from kvctl.processes.client_load import ClientLoad
@@ -201,7 +201,7 @@ class PairDifference(msgspec.Struct, frozen=True):
 
 
 class DivergenceReport(msgspec.Struct, frozen=True, tag="divergence"):
-    """The result of comparing the range hashes of all replicas (`kvctl.analysis.divergence`)."""
+    """The result of comparing the range hashes of all replicas (`merkle.divergence`)."""
 
     at_ms: int
     compared: tuple[str, ...]
@@ -212,7 +212,7 @@ class DivergenceReport(msgspec.Struct, frozen=True, tag="divergence"):
 
 
 class DivergentKeys(msgspec.Struct, frozen=True, tag="divergent_keys"):
-    """The keys with concurrent versions that have not met (`kvctl.analysis.divergent_keys`)."""
+    """The keys with concurrent versions that have not met (`keys.divergent_keys`)."""
 
     at_ms: int = 0
     keys: tuple[KeyConflict, ...] = ()

@@ -46,7 +46,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     RingChange,
     StateChange,
 )
-from kvctl.analysis.failure_periods import Span
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.config import QuorumConfig

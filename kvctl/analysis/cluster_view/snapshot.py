@@ -31,7 +31,7 @@ from kvctl.analysis.cluster_view.observation import (
     OperationObservation,
     ProcessStatus,
 )
-from kvctl.analysis.failure_periods import Span
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.engine.node_selectors import nodes_by_zone
 from kvctl.engine.status_warnings import StatusWarning
 from kvctl.processes.client_load import SILENCE_MS, LoadSource

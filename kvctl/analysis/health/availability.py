@@ -19,8 +19,8 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.connectivity import Sides, serving_nodes
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.impairments import Impairments, loses_requests_at_random
-from kvctl.analysis.request_model import (
+from kvctl.analysis.health.impairments import Impairments, loses_requests_at_random
+from kvctl.analysis.health.request_model import (
     UNAVAILABLE,
     RangeAvailability,
     RangeHealth,

@@ -13,7 +13,9 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from kvctl.analysis.availability import (
+from kvctl.analysis.cluster_view.connectivity import connected_groups
+from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_availability,
     describe_sporadic_failures,
@@ -21,10 +23,8 @@ from kvctl.analysis.availability import (
     predicted_keys,
     ring_availability,
 )
-from kvctl.analysis.cluster_view.connectivity import connected_groups
-from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
-from kvctl.analysis.impairments import CLIENT_TIMEOUT_MS, Impairments
-from kvctl.analysis.request_model import RequestModel
+from kvctl.analysis.health.impairments import CLIENT_TIMEOUT_MS, Impairments
+from kvctl.analysis.health.request_model import RequestModel
 from kvctl.engine.reports import ClusterStatus
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names, summarize_list

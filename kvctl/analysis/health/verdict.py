@@ -6,15 +6,15 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple
 
-from kvctl.analysis.availability import (
+from kvctl.analysis.cluster_view.connectivity import observed_lateness
+from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.health.availability import (
     Ranges,
     describe_availability,
     describe_sporadic_failures,
     predicted_keys,
     request_model,
 )
-from kvctl.analysis.cluster_view.connectivity import observed_lateness
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize

@@ -5,8 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from kvctl.analysis.stored_records import DOTS_SHOWN_MAX, FormatValue, describe_record, format_dots
-from kvctl.analysis.write_clock import WriteClock, format_clock
+from kvctl.analysis.keys.stored_records import (
+    DOTS_SHOWN_MAX,
+    FormatValue,
+    describe_record,
+    format_dots,
+)
+from kvctl.analysis.keys.write_clock import WriteClock, format_clock
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.schemas.copies import NodeCopy
 from kvctl.text.node_names import join_with_and

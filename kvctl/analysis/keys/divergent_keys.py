@@ -28,9 +28,9 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.connectivity import broken_links, serving_nodes
 from kvctl.analysis.cluster_view.observation import DivergentKeys, KeyConflict
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.key_conflict import to_key_conflict
-from kvctl.analysis.merkle_lookup import AdminQueries
-from kvctl.analysis.record_sweep import Contents, RecordSweep
+from kvctl.analysis.keys.key_conflict import to_key_conflict
+from kvctl.analysis.keys.record_sweep import Contents, RecordSweep
+from kvctl.analysis.merkle.merkle_lookup import AdminQueries
 from kvctl.client.results import GetResult
 from kvctl.engine.concurrent_versions import held_versions, visible_versions
 from kvctl.engine.key_copies import KeyCopies, Reading

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis.merkle_lookup import AdminQueries
+from kvctl.analysis.merkle.merkle_lookup import AdminQueries
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import HINT_KEYS, HintKeysAnswer, HintKeysRequest
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
-from kvctl.analysis.key_history import Write, find_clock
+from kvctl.analysis.keys.key_history import Write, find_clock
 from kvctl.client.results import GetResult
 from kvctl_node.causality.causal_context import highest_by_actor
 from kvctl_node.causality.context_token import decode_token, token_from_text

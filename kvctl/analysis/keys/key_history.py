@@ -22,7 +22,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kvctl.analysis.event_format import describe_events
-from kvctl.analysis.write_clock import Dot, Numbering, WriteClock, clock_of_spans
+from kvctl.analysis.keys.write_clock import Dot, Numbering, WriteClock, clock_of_spans
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import join_with_and
 from kvctl_node.causality.causal_context import split_actor

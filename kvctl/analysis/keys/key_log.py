@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from operator import attrgetter, itemgetter
 
 from kvctl.analysis.event_format import describe_events
-from kvctl.analysis.key_history import history_entries, parse_write
-from kvctl.analysis.log_gaps import LogGaps
+from kvctl.analysis.keys.key_history import history_entries, parse_write
+from kvctl.analysis.keys.log_gaps import LogGaps
 from kvctl_node.protocol.events import NodeEvent
 
 _REBUILD_KINDS = ("rebuild_started", "rebuild_finished")

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.merkle_lookup import AdminQueries
+from kvctl.analysis.merkle.merkle_lookup import AdminQueries
 from kvctl_node.protocol.inspect_messages import INSPECT_RECORDS, RecordsRequest
 
 Contents = Mapping[bytes, Mapping[str, bytes]]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvctl.analysis.write_clock import Dot
+from kvctl.analysis.keys.write_clock import Dot
 from kvctl.client import Version
 from kvctl.text.dots import format_dot
 from kvctl.text.escaping import escape_unprintable

@@ -21,8 +21,8 @@ from operator import xor
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, PairDifference
-from kvctl.analysis.merkle_diff import Pair, TreeLevel, TreePosition
-from kvctl.analysis.merkle_lookup import AdminQueries, fetch_keys, fetch_level
+from kvctl.analysis.merkle.merkle_diff import Pair, TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_lookup import AdminQueries, fetch_keys, fetch_level
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (

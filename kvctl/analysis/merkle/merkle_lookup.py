@@ -14,7 +14,7 @@ from itertools import groupby, pairwise
 from operator import xor
 from typing import Protocol, TypeVar
 
-from kvctl.analysis.merkle_diff import (
+from kvctl.analysis.merkle.merkle_diff import (
     EMPTY_HASH,
     LevelDiff,
     Pair,

@@ -12,8 +12,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import STALL_MS, ClientRun, ClusterView, LoadSample
-from kvctl.analysis.failure_periods import Span, failure_periods, follows_pause, group_periods
-from kvctl.analysis.interventions import find_actions
+from kvctl.analysis.timeline.failure_periods import (
+    Span,
+    failure_periods,
+    follows_pause,
+    group_periods,
+)
+from kvctl.analysis.timeline.interventions import find_actions
 from kvctl.engine.operator_events import OPERATOR_KINDS, OperatorAction
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S, RequestCounts

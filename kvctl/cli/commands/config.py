@@ -20,7 +20,7 @@ from typing import Annotated
 import msgspec
 from msgspec import UNSET
 
-from kvctl.analysis.quorum_summary import describe_configured_sizes
+from kvctl.analysis.health.quorum_summary import describe_configured_sizes
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH, complete_settings, read_config_file, split_settings
 from kvctl.cli.parameters import Names

@@ -25,7 +25,7 @@ from kvctl.transfer.formats import csv_dump
 from kvctl.transfer.formats.jsonl import record_document
 
 if TYPE_CHECKING:
-    from kvctl.stores.client_adapter import StoreClient
+    from kvctl.extensions.targets.client_adapter import StoreClient
 
 _SORTED_PAGE_RECORDS = 32
 """The number of records that `dump --sort` writes at once."""

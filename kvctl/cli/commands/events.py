@@ -12,7 +12,7 @@ from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import format_fields, is_clean_background_exchange
 from kvctl.analysis.happened_before import SHIVIZ_PATTERN, event_key, shiviz_log
-from kvctl.analysis.key_log import mentions_key
+from kvctl.analysis.keys.key_log import mentions_key
 from kvctl.cli.context import Invocation
 from kvctl.cli.log_reader import Follow, Line, Since, Tail, read_lines
 from kvctl.cli.options import complete_from, known_nodes

@@ -12,16 +12,16 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct
 
-from kvctl.analysis.availability import (
+from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_exclusions,
     describe_side,
     uses_r_and_w,
 )
-from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
-from kvctl.analysis.impairments import Impairments
-from kvctl.analysis.quorum_summary import describe_quorum
-from kvctl.analysis.request_model import RequestModel
+from kvctl.analysis.health.impairments import Impairments
+from kvctl.analysis.health.quorum_summary import describe_quorum
+from kvctl.analysis.health.request_model import RequestModel
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage

@@ -17,7 +17,7 @@ from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings, TransactionMode, read_settings
 from kvctl.schemas.cluster import GatewayDocument, GatewayState
 from kvctl.terminal.output import Document, OutputFormat, Table

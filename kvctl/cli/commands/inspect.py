@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Annotated
 
-from kvctl.analysis.copy_table import (
+from kvctl.analysis.keys.copy_table import (
     HEADINGS,
     PROPOSAL_NOTE,
     copy_notes,
@@ -14,8 +14,8 @@ from kvctl.analysis.copy_table import (
     describe_problem,
     plain_rows,
 )
-from kvctl.analysis.key_verdict import describe_verdict
-from kvctl.analysis.stored_records import describe_record
+from kvctl.analysis.keys.key_verdict import describe_verdict
+from kvctl.analysis.keys.stored_records import describe_record
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
 from kvctl.cli.registration import command

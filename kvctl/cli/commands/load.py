@@ -39,9 +39,9 @@ from kvctl.transfer.writes.token_sort import in_ring_order
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.cli.commands.load_preview import LoadPreview
     from kvctl.client import KeyValueClient
-    from kvctl.stores.client_adapter import StoreClient
+    from kvctl.extensions.targets.client_adapter import StoreClient
+    from kvctl.extensions.targets.load_preview import LoadPreview
 
 _InFlight = Annotated[
     int | None,
@@ -112,8 +112,8 @@ def load(
         client: KeyValueClient | StoreClient
         loader: Loader
         if target:
-            from kvctl.cli.commands import load_external_store as external  # noqa: PLC0415 - an extension
-            from kvctl.cli.commands.load_preview import LoadPreview  # noqa: PLC0415
+            from kvctl.extensions.targets import load as external  # noqa: PLC0415 - an extension
+            from kvctl.extensions.targets.load_preview import LoadPreview  # noqa: PLC0415
 
             client = stack.enter_context(connect_target(run, target, at, w=w))
             external.ensure_schema(run, client, dry_run=dry_run)

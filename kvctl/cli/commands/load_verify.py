@@ -19,7 +19,7 @@ from kvctl.transfer.writes.outage import FAILURE_MARGIN
 
 if TYPE_CHECKING:
     from kvctl.client.batch_protocols import TimedRequest
-    from kvctl.stores.client_adapter import StoreClient
+    from kvctl.extensions.targets.client_adapter import StoreClient
 
 INSERT_BATCH_SIZE = 1000
 LISTED_KEYS_MAX = 20

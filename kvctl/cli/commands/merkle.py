@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Annotated
 
-from kvctl.analysis.merkle_diff import KeyDiff, Pair, TreeLevel, TreePosition
-from kvctl.analysis.merkle_lookup import fetch_level
+from kvctl.analysis.merkle.merkle_diff import KeyDiff, Pair, TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_lookup import fetch_level
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cli.parameters import Between

@@ -9,8 +9,8 @@ from typing import Annotated
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from kvctl.analysis.quorum_health import QuorumHealth, check_quorums, is_impaired
-from kvctl.analysis.quorum_summary import describe_sizes
+from kvctl.analysis.health.quorum_health import QuorumHealth, check_quorums, is_impaired
+from kvctl.analysis.health.quorum_summary import describe_sizes
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Keyspace
 from kvctl.cli.registration import command

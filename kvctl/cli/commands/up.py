@@ -12,7 +12,7 @@ from typing import Annotated, Literal
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from kvctl.analysis.quorum_summary import describe_configured_sizes
+from kvctl.analysis.health.quorum_summary import describe_configured_sizes
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import (

@@ -7,12 +7,12 @@ from typing import Annotated
 
 from msgspec.structs import replace
 
-from kvctl.analysis.copy_table import concurrent_dots, describe_comparison, describe_rebuild
 from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
-from kvctl.analysis.key_history import WriteEffect, match_dots, parse_write, trace_history
-from kvctl.analysis.key_log import KeyLog
-from kvctl.analysis.stored_records import format_dots
-from kvctl.analysis.typed_values import explain_parts
+from kvctl.analysis.keys.copy_table import concurrent_dots, describe_comparison, describe_rebuild
+from kvctl.analysis.keys.key_history import WriteEffect, match_dots, parse_write, trace_history
+from kvctl.analysis.keys.key_log import KeyLog
+from kvctl.analysis.keys.stored_records import format_dots
+from kvctl.analysis.keys.typed_values import explain_parts
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone

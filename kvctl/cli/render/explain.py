@@ -8,7 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from kvctl.analysis.range_strip import DYNAMO_NOTE, FALLBACK_LEGEND, RangeStrip, plain_lines
+from kvctl.analysis.diagrams.range_strip import (
+    DYNAMO_NOTE,
+    FALLBACK_LEGEND,
+    RangeStrip,
+    plain_lines,
+)
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument

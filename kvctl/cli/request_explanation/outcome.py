@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvctl.analysis.typed_values import explain_parts
+from kvctl.analysis.keys.typed_values import explain_parts
 from kvctl.cli.request_explanation.evidence import Evidence, find_tally, replicas_in_move
 from kvctl.cli.request_explanation.records import Standing, compare
 from kvctl.cli.request_explanation.rows import has_stored

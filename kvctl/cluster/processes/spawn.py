@@ -216,7 +216,7 @@ def spawn_membership_finalizer(directory: ClusterDirectory) -> None:
 
 
 def start_autoscaling(directory: ClusterDirectory) -> None:
-    """Start the processes of `kvctl.autoscaler`. Raises `NodeStartError`."""
+    """Start the processes of `kvctl.extensions.autoscaler`. Raises `NodeStartError`."""
     spawn_background(directory, "autoscale", "--autoscale", "watcher")
 
 

@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.availability import (
+from kvctl.analysis.cluster_view.observation import ProcessStatus
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_consequences,
     describe_exclusions,
     request_model,
 )
-from kvctl.analysis.cluster_view.observation import ProcessStatus
-from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.engine.capabilities import Capability
 from kvctl.schemas.faults import ClusterOutlook
 from kvctl.text.width import stabilize_width, truncate_middle

@@ -19,10 +19,10 @@ from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Vertical, VerticalScroll
 
-from kvctl.analysis import availability
 from kvctl.analysis.cluster_view.connectivity import cut_links, node_conditions
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.quorum_summary import describe_quorum
+from kvctl.analysis.health import availability
+from kvctl.analysis.health.quorum_summary import describe_quorum
 from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.dialogs.plan_pane import ALREADY_CUT, PlanPane

@@ -59,7 +59,7 @@ class DivergenceChecks:
             await asyncio.sleep(max(CHECK_INTERVAL_S - 2 * SETTLE_S, pause_s) * slowdown)
 
     def _create_check(self) -> Callable[[ClusterView], DivergenceReport]:
-        from kvctl.analysis.divergence import DivergenceDetector  # noqa: PLC0415 - fast startup
+        from kvctl.analysis.merkle.divergence import DivergenceDetector  # noqa: PLC0415 - fast startup
         from kvctl.cluster.monitoring.admin_client import AdminClient  # noqa: PLC0415
 
         config = self._config

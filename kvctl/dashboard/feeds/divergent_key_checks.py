@@ -16,7 +16,7 @@ from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig
 
 if TYPE_CHECKING:
-    from kvctl.analysis.divergent_keys import DivergentKeyFinder
+    from kvctl.analysis.keys.divergent_keys import DivergentKeyFinder
 
 CHECK_INTERVAL_S = 1.0
 CPU_SHARE_MAX = 0.01
@@ -45,7 +45,7 @@ class DivergentKeyChecks:
 
     def _check(self, view: ClusterView) -> tuple[DivergentKeys, float]:
         """Return the result of one check, and the CPU time that it took."""
-        from kvctl.analysis.divergent_keys import DivergentKeyFinder  # noqa: PLC0415 - fast startup
+        from kvctl.analysis.keys.divergent_keys import DivergentKeyFinder  # noqa: PLC0415 - fast startup
         from kvctl.cluster.monitoring.admin_client import AdminClient  # noqa: PLC0415
 
         started_s, config = time.thread_time(), self._config

@@ -20,7 +20,7 @@ import zmq
 
 from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX
-from kvctl.analysis.failure_periods import FAILURE_KIND
+from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
 from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory

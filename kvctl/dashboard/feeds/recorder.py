@@ -19,8 +19,8 @@ from pathlib import Path
 import msgspec
 
 from kvctl.analysis.cluster_view.observation import EventsMissed, Observation
-from kvctl.analysis.failure_periods import FAILURE_KIND
-from kvctl.analysis.interventions import INTERVENTION_KINDS
+from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
+from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
 from kvctl.dashboard.feeds.base import FeedError
 from kvctl_node.protocol.events import NodeEvent
 

@@ -9,8 +9,8 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.key_history import history_entries
-from kvctl.analysis.typed_values import explain_parts
+from kvctl.analysis.keys.key_history import history_entries
+from kvctl.analysis.keys.typed_values import explain_parts
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.key_browser.requests import KeyDetails
 from kvctl.dashboard.shell_commands import ShellCommands

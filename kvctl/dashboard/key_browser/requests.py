@@ -14,7 +14,7 @@ from functools import cached_property
 from itertools import islice
 from typing import NamedTuple
 
-from kvctl.analysis.key_log import mentions_key
+from kvctl.analysis.keys.key_log import mentions_key
 from kvctl.client import GetResult, KeyValueClient, PutResult, ScanGaps, Version
 from kvctl.client.observing import observe_key
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S

@@ -18,8 +18,8 @@ from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
-from kvctl.analysis.merkle_diff import LevelDiff, Pair, TreeLevel, TreePosition
-from kvctl.analysis.write_clock import format_clock
+from kvctl.analysis.keys.write_clock import format_clock
+from kvctl.analysis.merkle.merkle_diff import LevelDiff, Pair, TreeLevel, TreePosition
 from kvctl.cluster.config.explain import explain
 from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.model.sibling_clocks import common_ancestor, key_clock

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView, StateChange
-from kvctl.analysis.incidents import Incident
-from kvctl.analysis.interventions import Intervention, interventions
+from kvctl.analysis.timeline.incidents import Incident
+from kvctl.analysis.timeline.interventions import Intervention, interventions
 from kvctl.dashboard.model.throughput_history import LEAD_IN_MS
 
 DETECTION_MS = 10_000

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.observation import KeyConflict
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.key_log import KeyLog
-from kvctl.analysis.range_strip import RangeStrip
+from kvctl.analysis.diagrams.range_strip import RangeStrip
+from kvctl.analysis.keys.key_log import KeyLog
 from kvctl.dashboard.model.ring_walk import strip_around
 from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl_node.errors import InvalidRequestError

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis import incidents
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.incidents import Incident
+from kvctl.analysis.timeline import incidents
+from kvctl.analysis.timeline.incidents import Incident
 from kvctl.dashboard.model.throughput_history import SPANS_MS, reported_until_ms
 
 

@@ -8,8 +8,8 @@ from functools import lru_cache
 from itertools import combinations
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.merkle_diff import Pair, compare_roots
-from kvctl.analysis.merkle_lookup import empty_root
+from kvctl.analysis.merkle.merkle_diff import Pair, compare_roots
+from kvctl.analysis.merkle.merkle_lookup import empty_root
 from kvctl_node.ring.partition_map import PartitionMap
 
 

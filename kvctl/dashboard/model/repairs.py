@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.reducer import with_exchanges
 from kvctl.analysis.cluster_view.snapshot import ClusterView, NodeView
-from kvctl.analysis.merkle_diff import TreeComparison
+from kvctl.analysis.merkle.merkle_diff import TreeComparison
 from kvctl.cluster.membership.progress import changes_document
 from kvctl.engine.repair_progress import (
     RepairProgress,

@@ -11,7 +11,7 @@ from kvctl.analysis.cluster_view.connectivity import (
     serving_nodes,
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.range_strip import RangeStrip
+from kvctl.analysis.diagrams.range_strip import RangeStrip
 from kvctl_node.ring.bypass import assign_prompt_slots
 from kvctl_node.ring.preference_list import Slot
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from kvctl.analysis.cluster_view.connectivity import network_sides
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.write_clock import Dot, WriteClock, intersect
+from kvctl.analysis.keys.write_clock import Dot, WriteClock, intersect
 from kvctl.text.node_names import natural_order
 
 SHARED, SEEN, OWN, UNSEEN, OMITTED = "#+@.<"

@@ -14,7 +14,7 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, LoadSample
-from kvctl.analysis.failure_periods import Span
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl_node.protocol.request_counts import RequestCounts
 
 Histories = Sequence[Sequence[LoadSample]]

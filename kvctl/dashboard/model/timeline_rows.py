@@ -32,16 +32,21 @@ from kvctl.analysis.event_format import (
     integer_field,
     liveness_subject,
 )
-from kvctl.analysis.failure_periods import (
+from kvctl.analysis.happened_before import EventKey, event_key
+from kvctl.analysis.timeline.failure_periods import (
     BACKLOG_MS,
     Span,
     failure_periods,
     follows_pause,
     read_failures,
 )
-from kvctl.analysis.happened_before import EventKey, event_key
-from kvctl.analysis.incidents import Incident
-from kvctl.analysis.interventions import INTERVENTION_KINDS, Action, fault_label, find_actions
+from kvctl.analysis.timeline.incidents import Incident
+from kvctl.analysis.timeline.interventions import (
+    INTERVENTION_KINDS,
+    Action,
+    fault_label,
+    find_actions,
+)
 from kvctl.dashboard.model.fault_summary import partition_groups
 from kvctl.dashboard.model.lateness_rows import lateness_rows
 from kvctl.engine.fault_text import format_effect, format_links

@@ -9,7 +9,7 @@ from textual.app import ComposeResult
 from textual.containers import Container
 
 from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, ClusterView, HintQueueView
-from kvctl.analysis.hinted_keys import HintedKeys
+from kvctl.analysis.keys.hinted_keys import HintedKeys
 from kvctl.cluster.hint_states import HintState
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem, node_menu_items
 from kvctl.dashboard.feeds.base import FeedKind

@@ -16,9 +16,9 @@ from textual.containers import Container, Vertical
 from textual.timer import Timer
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
-from kvctl.analysis.copy_table import HEADINGS, PROPOSAL_NOTE, copy_notes, describe_problem
-from kvctl.analysis.key_verdict import describe_verdict
-from kvctl.analysis.stored_records import FormatValue
+from kvctl.analysis.keys.copy_table import HEADINGS, PROPOSAL_NOTE, copy_notes, describe_problem
+from kvctl.analysis.keys.key_verdict import describe_verdict
+from kvctl.analysis.keys.stored_records import FormatValue
 from kvctl.dashboard.actions.context_menu import Menu
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.key_reports import KeyHistory, KeyReport

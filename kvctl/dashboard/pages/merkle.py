@@ -11,7 +11,7 @@ from textual.app import ComposeResult
 
 from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.merkle_diff import Pair, TreeComparison
+from kvctl.analysis.merkle.merkle_diff import Pair, TreeComparison
 from kvctl.dashboard.actions.sample_keys import add_sample_keys, has_few_keys
 from kvctl.dashboard.model.explanations import Explanation, explain_comparison
 from kvctl.dashboard.model.outages import is_down

@@ -25,7 +25,6 @@ from kvctl.analysis.event_format import (
     format_fields,
     liveness_subject,
 )
-from kvctl.analysis.failure_periods import FAILURE_KIND
 from kvctl.analysis.happened_before import (
     SHIVIZ_PATTERN,
     CausalIndex,
@@ -35,8 +34,9 @@ from kvctl.analysis.happened_before import (
     shiviz_log,
     sort_causally,
 )
-from kvctl.analysis.incidents import Incident, client_failures
-from kvctl.analysis.interventions import INTERVENTION_KINDS
+from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
+from kvctl.analysis.timeline.incidents import Incident, client_failures
+from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
 from kvctl.dashboard.actions.context_menu import Menu, node_menu_items
 from kvctl.dashboard.export import write_new_file
 from kvctl.dashboard.feeds.polling_rate import is_routine

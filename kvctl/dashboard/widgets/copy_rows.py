@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import chain, zip_longest
 from typing import NamedTuple
 
-from kvctl.analysis.copy_table import (
+from kvctl.analysis.keys.copy_table import (
     BLANK_ROW,
     FACT_SEPARATOR,
     HEADINGS,
@@ -22,7 +22,7 @@ from kvctl.analysis.copy_table import (
     copy_rows,
     describe_comparison,
 )
-from kvctl.analysis.stored_records import FormatValue
+from kvctl.analysis.keys.stored_records import FormatValue
 from kvctl.dashboard.model.value_excerpts import Excerpts, decode_value, excerpt_values
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, Cell, Column, Row

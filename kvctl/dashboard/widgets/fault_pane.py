@@ -14,7 +14,7 @@ from rich.text import Text
 from textual.containers import Container
 
 from kvctl.analysis.cluster_view.connectivity import cut_links, outage_onset
-from kvctl.analysis.verdict import ROUTINE_STATES
+from kvctl.analysis.health.verdict import ROUTINE_STATES
 from kvctl.dashboard.model.fault_summary import common_endpoints, endpoints, partition_groups
 from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.render_context import RenderContext

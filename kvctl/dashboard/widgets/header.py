@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Condition
-from kvctl.analysis.quorum_summary import describe_quorum
-from kvctl.analysis.verdict import verdict
+from kvctl.analysis.health.quorum_summary import describe_quorum
+from kvctl.analysis.health.verdict import verdict
 from kvctl.dashboard.feeds.base import FeedKind, polled_ms
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import (

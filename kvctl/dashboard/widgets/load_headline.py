@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 from rich.text import Text
 
-from kvctl.analysis.failure_periods import Span
-from kvctl.analysis.incidents import Incident, name_clients
+from kvctl.analysis.timeline.failure_periods import Span
+from kvctl.analysis.timeline.incidents import Incident, name_clients
 from kvctl.dashboard.model.throughput_history import Window, runs_in, samples_in
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN

@@ -20,7 +20,14 @@ from typing import NamedTuple
 
 from rich.text import Text
 
-from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, Pair, SubtreeDiff, TreeLevel, child_name
+from kvctl.analysis.merkle.merkle_diff import (
+    KeyDiff,
+    LevelDiff,
+    Pair,
+    SubtreeDiff,
+    TreeLevel,
+    child_name,
+)
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import (
     BAD,

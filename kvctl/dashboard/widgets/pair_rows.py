@@ -15,7 +15,7 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.connectivity import disconnection_onset
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Onset
-from kvctl.analysis.merkle_diff import Pair, TreeLevel
+from kvctl.analysis.merkle.merkle_diff import Pair, TreeLevel
 from kvctl.dashboard.model.convergence import SyncState
 from kvctl.dashboard.model.repairs import as_observed, streaming
 from kvctl.dashboard.render_context import RenderContext

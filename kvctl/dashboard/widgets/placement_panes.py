@@ -9,7 +9,7 @@ from itertools import zip_longest
 
 from rich.text import Text
 
-from kvctl.analysis.range_strip import DYNAMO_NOTE, FALLBACK_LEGEND
+from kvctl.analysis.diagrams.range_strip import DYNAMO_NOTE, FALLBACK_LEGEND
 from kvctl.dashboard.model.key_facts import KeyPlace, place_key
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM

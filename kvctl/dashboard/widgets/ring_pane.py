@@ -27,7 +27,7 @@ from textual.reactive import reactive
 from textual.strip import Strip
 from textual.widget import Widget
 
-from kvctl.analysis.request_model import RangeHealth
+from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import (
     Arcs,
     Pixels,

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
-from kvctl.analysis.write_clock import format_clock
+from kvctl.analysis.keys.write_clock import format_clock
 from kvctl.dashboard.model.sibling_clocks import (
     OMITTED,
     OWN,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rich.text import Text
 
-from kvctl.analysis.range_strip import FALLBACK_MARK, Part, RangeStrip, StripCell
+from kvctl.analysis.diagrams.range_strip import FALLBACK_MARK, Part, RangeStrip, StripCell
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, ELLIPSIS, PARTITIONED
 from kvctl.dashboard.widgets.node_rows import full_name, name_color

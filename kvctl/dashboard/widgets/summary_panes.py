@@ -27,7 +27,7 @@ from kvctl.analysis.cluster_view.observation import (
     SiblingVersion,
 )
 from kvctl.analysis.cluster_view.snapshot import Onset
-from kvctl.analysis.write_clock import format_clock
+from kvctl.analysis.keys.write_clock import format_clock
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.convergence import SyncState
 from kvctl.dashboard.model.hint_queues import DELIVERED, QueueStatus, hint_queues

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from rich.text import Text
 
-from kvctl.analysis.interventions import Intervention
+from kvctl.analysis.timeline.interventions import Intervention
 from kvctl.dashboard.charts.area_chart import ZERO
 from kvctl.dashboard.model.throughput_history import Window
 from kvctl.dashboard.widgets.glyphs import FAINT, LINE, OK, WARN

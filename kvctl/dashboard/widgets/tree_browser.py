@@ -11,7 +11,13 @@ from textual.containers import Vertical
 from textual.widget import Widget
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.merkle_diff import LevelDiff, Pair, TreeComparison, TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_diff import (
+    LevelDiff,
+    Pair,
+    TreeComparison,
+    TreeLevel,
+    TreePosition,
+)
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets import merkle_tree

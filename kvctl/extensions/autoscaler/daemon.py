@@ -22,17 +22,6 @@ from typing import Final
 
 import msgspec
 
-from kvctl.autoscaler.policy import (
-    OUT,
-    STAY,
-    AutoscalePolicy,
-    Blocker,
-    Decision,
-    NodeLoad,
-    Sample,
-    cluster_load,
-)
-from kvctl.autoscaler.sampler import Sampler
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.membership.manager import NotStartedError
 from kvctl.cluster.membership.propose import INDETERMINATE_ERRORS
@@ -42,6 +31,17 @@ from kvctl.cluster.state.autoscale import read_state, write_state
 from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.change_request import bootstrap_request, decommission_request
 from kvctl.engine.node_selectors import nodes_by_dc
+from kvctl.extensions.autoscaler.policy import (
+    OUT,
+    STAY,
+    AutoscalePolicy,
+    Blocker,
+    Decision,
+    NodeLoad,
+    Sample,
+    cluster_load,
+)
+from kvctl.extensions.autoscaler.sampler import Sampler
 from kvctl.processes.discovery import DEFERRED_MODULE
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.autoscaler.policy import Blocker, NodeLoad, Sample
 from kvctl.cluster.membership.progress import newest_response
 from kvctl.engine.reports import UP, ClusterStatus
+from kvctl.extensions.autoscaler.policy import Blocker, NodeLoad, Sample
 from kvctl_node.config import AutoscaleConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot

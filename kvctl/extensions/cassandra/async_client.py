@@ -16,19 +16,19 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
-from kvctl.cassandra.process_owner import ProcessOwner
-from kvctl.cassandra.scan_query import ScanQuery, scan_query
 from kvctl.client import GetResult, Pending, ScanGaps
 from kvctl.client.async_client import AsyncClient
 from kvctl.client.batch import default_in_flight
 from kvctl.client.operations import AnyOptions, Operation
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.cassandra.process_owner import ProcessOwner
+from kvctl.extensions.cassandra.scan_query import ScanQuery, scan_query
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
-    from kvctl.cassandra.client import CassandraClient
+    from kvctl.extensions.cassandra.client import CassandraClient
 
 T = TypeVar("T")
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from kvctl.cassandra.snapshot import ClusterSnapshot
-from kvctl.cassandra.token_ring import KeyspacePlacement
+from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
+from kvctl.extensions.cassandra.token_ring import KeyspacePlacement
 from kvctl.schemas.cluster import UnavailableKeyspace
 from kvctl.text.node_names import natural_order
 from kvctl_node.config.data_centers import majority

@@ -6,13 +6,18 @@ from collections.abc import Sequence
 from queue import SimpleQueue
 from typing import Unpack
 
-from kvctl.cassandra.key_requests import Write
-from kvctl.cassandra.record_statements import RecordTable, check_options, key_bytes, value_bytes
-from kvctl.cassandra.results import unsupported
 from kvctl.client.batch import IN_FLIGHT_BYTES_MAX
 from kvctl.client.batch_protocols import OnWrite, WriteBatch
 from kvctl.client.operations import DELETE, PUT, AnyOptions, PutOptions, WriteOptions, has_condition
 from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.extensions.cassandra.key_requests import Write
+from kvctl.extensions.cassandra.record_statements import (
+    RecordTable,
+    check_options,
+    key_bytes,
+    value_bytes,
+)
+from kvctl.extensions.cassandra.results import unsupported
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 

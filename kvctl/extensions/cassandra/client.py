@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kvctl.cassandra.batch import CassandraBatch
-from kvctl.cassandra.connection import Connection
-from kvctl.cassandra.key_requests import KeyRequest, new_request
-from kvctl.cassandra.record_scan import RecordScan
-from kvctl.cassandra.record_statements import RecordTable
-from kvctl.cassandra.results import CassandraGetResult
-from kvctl.cassandra.scan_query import ScanQuery, scan_query
 from kvctl.client import KeyValueClient, ScanGaps
 from kvctl.client.arguments import check_timeout
 from kvctl.client.batch import default_in_flight
 from kvctl.client.batch_protocols import OnWrite
 from kvctl.client.operations import GET, AnyOptions, GetOptions, Operation
+from kvctl.extensions.cassandra.batch import CassandraBatch
+from kvctl.extensions.cassandra.connection import Connection
+from kvctl.extensions.cassandra.key_requests import KeyRequest, new_request
+from kvctl.extensions.cassandra.record_scan import RecordScan
+from kvctl.extensions.cassandra.record_statements import RecordTable
+from kvctl.extensions.cassandra.results import CassandraGetResult
+from kvctl.extensions.cassandra.scan_query import ScanQuery, scan_query
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
 

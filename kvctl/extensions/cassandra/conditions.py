@@ -4,8 +4,8 @@ The condition is always on the `value` column, so a key is absent exactly if a g
 A put is a single-row batch, because an `INSERT` cannot compare a value, and an `UPDATE` alone would
 leave the row marker of an earlier put, and with it the key, alive after the new value has expired.
 
-The server chooses the timestamp. `kvctl.stores.cassandra.attempts` has the rules for when another
-coordinator may be tried.
+The server chooses the timestamp. `kvctl.extensions.targets.cassandra.attempts` has the rules for
+when another coordinator may be tried.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from typing import Any, Generic, NamedTuple
 
 from cassandra import ConsistencyLevel
 
-from kvctl.stores.cassandra.statements import Statement
-from kvctl.stores.cassandra.ttl import ttl_until
+from kvctl.extensions.targets.cassandra.statements import Statement
+from kvctl.extensions.targets.cassandra.ttl import ttl_until
 from kvctl_node.errors import ConditionFailedError
 
 

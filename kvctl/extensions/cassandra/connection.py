@@ -13,12 +13,12 @@ from cassandra.metadata import Metadata, NetworkTopologyStrategy
 from cassandra.pool import Host
 from msgspec.structs import replace
 
-from kvctl.cassandra.names import find_name
-from kvctl.cassandra.process_owner import ProcessOwner
 from kvctl.errors import ClusterUnreachableError
-from kvctl.stores.cassandra import schema
-from kvctl.stores.cassandra.connection import open_session
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.cassandra.names import find_name
+from kvctl.extensions.cassandra.process_owner import ProcessOwner
+from kvctl.extensions.targets.cassandra import schema
+from kvctl.extensions.targets.cassandra.connection import open_session
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.store_url import StoreUrl
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority

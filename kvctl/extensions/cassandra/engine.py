@@ -13,28 +13,28 @@ from typing import TYPE_CHECKING
 
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability, UnsupportedError
-from kvctl.stores.fault_schedule import FaultKind
-from kvctl.stores.registry import open_target, require_cassandra_driver
+from kvctl.extensions.targets.fault_schedule import FaultKind
+from kvctl.extensions.targets.registry import open_target, require_cassandra_driver
 from kvctl.text.node_names import summarize_list
 from kvctl.text.store_url import StoreUrl, parse_url, printable_url
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from kvctl.cassandra.client import CassandraClient
-    from kvctl.cassandra.connection import Connection
-    from kvctl.cassandra.hint_files import HintsDirectory
-    from kvctl.cassandra.inspection import Inspector
-    from kvctl.cassandra.snapshot import ClusterSnapshot
-    from kvctl.cassandra.token_ring import TokenRing
     from kvctl.client import GetResult
     from kvctl.client.async_client import AsyncClient
     from kvctl.engine.base import EngineOptions
     from kvctl.engine.node_survey import Survey
     from kvctl.engine.reports import ClusterStatus
+    from kvctl.extensions.cassandra.client import CassandraClient
+    from kvctl.extensions.cassandra.connection import Connection
+    from kvctl.extensions.cassandra.hint_files import HintsDirectory
+    from kvctl.extensions.cassandra.inspection import Inspector
+    from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
+    from kvctl.extensions.cassandra.token_ring import TokenRing
+    from kvctl.extensions.targets.target import RequestOptions, Target
     from kvctl.schemas.cluster import BeliefDocument, UnavailableKeyspace
     from kvctl.schemas.replication import HintFilesDocument
-    from kvctl.stores.target import RequestOptions, Target
     from kvctl_node.config import ClusterConfig
     from kvctl_node.protocol.link_fault import Link
 
@@ -159,7 +159,7 @@ class CassandraEngine(Engine):
         timeout_s: float | None = None,
     ) -> Connection:
         require_cassandra_driver()
-        from kvctl.cassandra.connection import Connection
+        from kvctl.extensions.cassandra.connection import Connection
 
         return Connection(url, self.node_name, dc=dc, keyspace=keyspace, timeout_s=timeout_s)
 
@@ -186,7 +186,7 @@ class CassandraEngine(Engine):
         url = self.url._replace(direct_host="")
         level = url.parameter("level") if level is None else level
         connection = self._new_connection(url, dc)
-        from kvctl.cassandra.client import CassandraClient
+        from kvctl.extensions.cassandra.client import CassandraClient
 
         return CassandraClient(
             connection, self.name, timeout_s=timeout_s, level=level, note=self._note
@@ -200,10 +200,10 @@ class CassandraEngine(Engine):
         level: str | None = None,
         allow_stale: bool | None = False,
     ) -> AsyncClient:
-        from kvctl.cassandra.async_client import AsyncCassandraClient
         from kvctl.client.arguments import check_timeout
         from kvctl.client.operations import reject_allow_stale
-        from kvctl.stores.cassandra.levels import named_level
+        from kvctl.extensions.cassandra.async_client import AsyncCassandraClient
+        from kvctl.extensions.targets.cassandra.levels import named_level
 
         check_timeout(timeout_s)
         reject_allow_stale(allow_stale)
@@ -223,7 +223,7 @@ class CassandraEngine(Engine):
 
     def warn_if_no_records_table(self) -> None:
         keyspace, keyspaces = self.connection.keyspace, self.connection.metadata.keyspaces
-        from kvctl.stores.cassandra.schema import SYSTEM_KEYSPACES, TABLE
+        from kvctl.extensions.targets.cassandra.schema import SYSTEM_KEYSPACES, TABLE
 
         if keyspace not in keyspaces:
             hint = "check the keyspace in the URL"
@@ -237,7 +237,7 @@ class CassandraEngine(Engine):
             )
 
     def explain_read(self, result: GetResult) -> Sequence[str]:
-        from kvctl.cassandra.query_trace import explain_trace
+        from kvctl.extensions.cassandra.query_trace import explain_trace
 
         return explain_trace(result)
 
@@ -259,7 +259,7 @@ class CassandraEngine(Engine):
     def inspector(self) -> Inspector:
         """Return a source of snapshots that uses this engine's connection."""
         connection = self.connection
-        from kvctl.cassandra.inspection import Inspector
+        from kvctl.extensions.cassandra.inspection import Inspector
 
         return Inspector(connection, self.name, self.hints_directory())
 
@@ -278,25 +278,25 @@ class CassandraEngine(Engine):
         """
         self._connect_timeout_s = timeout_s
         inspector = self.inspector()
-        from kvctl.cassandra.inspection import TIMEOUT_S
+        from kvctl.extensions.cassandra.inspection import TIMEOUT_S
 
         return inspector.snapshot(timeout_s=timeout_s or TIMEOUT_S, activity=False)
 
     def status(self, *, timeout_s: float) -> ClusterStatus:
         """Run a health check, in which nodes get at least two seconds to respond."""
-        from kvctl.cassandra.reports import cluster_status
+        from kvctl.extensions.cassandra.reports import cluster_status
 
         snapshot = self.snapshot(timeout_s if timeout_s > _STATUS_TIMEOUT_MIN_S else None)
         self._note_missing_keyspace()
         return cluster_status(snapshot, self._unavailable(snapshot))
 
     def _unavailable(self, snapshot: ClusterSnapshot) -> tuple[UnavailableKeyspace, ...]:
-        from kvctl.cassandra.availability import (
+        from kvctl.extensions.cassandra.availability import (
             reachable_nodes,
             unavailable_keyspaces,
             unobserved_nodes,
         )
-        from kvctl.cassandra.token_ring import read_placements
+        from kvctl.extensions.cassandra.token_ring import read_placements
 
         reachable = reachable_nodes(snapshot, self.cut_links() or ())
         return unavailable_keyspaces(
@@ -304,14 +304,14 @@ class CassandraEngine(Engine):
         )
 
     def ring(self, *, timeout_s: float) -> TokenRing:
-        from kvctl.cassandra.token_ring import read_ring
+        from kvctl.extensions.cassandra.token_ring import read_ring
 
         self._note_missing_keyspace()
         return self._with_key_types(read_ring(self.connection, self.name))
 
     def _with_key_types(self, ring: TokenRing) -> TokenRing:
         """Parse keys by the tables' types if a keyspace or table was chosen, or else as text."""
-        from kvctl.cassandra.token_ring import with_typed_keys
+        from kvctl.extensions.cassandra.token_ring import with_typed_keys
 
         if (self._keyspace, self._table) == (None, None):
             return ring
@@ -320,24 +320,24 @@ class CassandraEngine(Engine):
     def gossip(
         self, *, timeout_s: float | None = None
     ) -> Mapping[str, Mapping[str, BeliefDocument]]:
-        from kvctl.cassandra.reports import gossip_views
+        from kvctl.extensions.cassandra.reports import gossip_views
 
         return gossip_views(self.snapshot(timeout_s))
 
     def hints(self, *, timeout_s: float | None = None) -> HintFilesDocument:
-        from kvctl.cassandra.reports import pending_hints
+        from kvctl.extensions.cassandra.reports import pending_hints
 
         return pending_hints(self.snapshot(timeout_s))
 
     def survey(self) -> Survey:
-        from kvctl.cassandra.reports import cluster_survey
+        from kvctl.extensions.cassandra.reports import cluster_survey
 
         snapshot = self.inspector().snapshot()
         snapshot = snapshot._replace(ring=self._with_key_types(snapshot.ring))
         return cluster_survey(snapshot, self._keyspace_caveat(), self._unavailable(snapshot))
 
     def wait(self, condition: str, *, timeout_s: float) -> float:
-        from kvctl.cassandra.wait_conditions import wait_for
+        from kvctl.extensions.cassandra.wait_conditions import wait_for
 
         return wait_for(self.inspector(), condition, self.cut_links, timeout_s=timeout_s)
 

@@ -21,16 +21,6 @@ from cassandra.pool import Host
 from cassandra.query import SimpleStatement
 from cassandra.util import unix_time_from_uuid1
 
-from kvctl.cassandra.connection import Connection, join_address
-from kvctl.cassandra.hint_files import (
-    CLOSE_INTERVAL_S,
-    HintsDirectory,
-    read_hint_files,
-    with_unlisted_hints,
-)
-from kvctl.cassandra.liveness import Link, probe_links
-from kvctl.cassandra.snapshot import ClusterSnapshot
-from kvctl.cassandra.token_ring import read_ring
 from kvctl.engine.node_survey import (
     NodeReport,
     PeerView,
@@ -39,9 +29,23 @@ from kvctl.engine.node_survey import (
     RequestCounts,
     Validation,
 )
-from kvctl.stores.cassandra.connect_errors import LoginUncheckedError
-from kvctl.stores.cassandra.failures import DRIVER_ERRORS, is_auth_outage, translate_error
-from kvctl.stores.cassandra.schema import SYSTEM_KEYSPACES
+from kvctl.extensions.cassandra.connection import Connection, join_address
+from kvctl.extensions.cassandra.hint_files import (
+    CLOSE_INTERVAL_S,
+    HintsDirectory,
+    read_hint_files,
+    with_unlisted_hints,
+)
+from kvctl.extensions.cassandra.liveness import Link, probe_links
+from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
+from kvctl.extensions.cassandra.token_ring import read_ring
+from kvctl.extensions.targets.cassandra.connect_errors import LoginUncheckedError
+from kvctl.extensions.targets.cassandra.failures import (
+    DRIVER_ERRORS,
+    is_auth_outage,
+    translate_error,
+)
+from kvctl.extensions.targets.cassandra.schema import SYSTEM_KEYSPACES
 from kvctl.text.durations import parse_duration
 from kvctl.text.store_url import split_server
 from kvctl_node.errors import UnavailableError

@@ -17,19 +17,19 @@ from typing import Any
 from cassandra.cluster import ResultSet
 from cassandra.timestamps import MonotonicTimestampGenerator
 
-from kvctl.cassandra import conditions
-from kvctl.cassandra.query_trace import read_trace
-from kvctl.cassandra.record_statements import (
+from kvctl.client.operations import GET, PUT, AnyOptions, Operation, has_condition
+from kvctl.extensions.cassandra import conditions
+from kvctl.extensions.cassandra.query_trace import read_trace
+from kvctl.extensions.cassandra.record_statements import (
     RecordTable,
     absolute_expiry,
     check_options,
     key_bytes,
     value_bytes,
 )
-from kvctl.cassandra.results import CassandraGetResult, CassandraPutResult, Cell
-from kvctl.client.operations import GET, PUT, AnyOptions, Operation, has_condition
-from kvctl.stores.cassandra.attempts import Kind
-from kvctl.stores.cassandra.statements import choose_write
+from kvctl.extensions.cassandra.results import CassandraGetResult, CassandraPutResult, Cell
+from kvctl.extensions.targets.cassandra.attempts import Kind
+from kvctl.extensions.targets.cassandra.statements import choose_write
 
 _next_timestamp_us = MonotonicTimestampGenerator(warn_on_drift=False)
 """The clock of all clients in this process, so that a later write always wins."""

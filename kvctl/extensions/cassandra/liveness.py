@@ -16,9 +16,9 @@ from cassandra import ConsistencyLevel, Unavailable
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.query import SimpleStatement
 
-from kvctl.cassandra.connection import Connection
 from kvctl.engine.node_survey import Liveness
-from kvctl.stores.cassandra.failures import DRIVER_ERRORS
+from kvctl.extensions.cassandra.connection import Connection
+from kvctl.extensions.targets.cassandra.failures import DRIVER_ERRORS
 
 PROBE_TIMEOUT_S = 1.0
 _KEYS_PER_NODE = 64

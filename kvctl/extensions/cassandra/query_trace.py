@@ -14,10 +14,10 @@ import msgspec
 from cassandra import ConsistencyLevel
 from cassandra.query import SimpleStatement
 
-from kvctl.cassandra.connection import Connection, join_address
 from kvctl.client import GetResult
+from kvctl.extensions.cassandra.connection import Connection, join_address
+from kvctl.extensions.targets.cassandra.connection import wait_for_result
 from kvctl.schemas.cassandra import QueryTraceDocument, TraceEventDocument
-from kvctl.stores.cassandra.connection import wait_for_result
 from kvctl.text.node_names import join_with_and
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import UnavailableError

@@ -7,9 +7,9 @@ from concurrent.futures import Future
 
 from cassandra.cluster import ResultSet
 
-from kvctl.cassandra.record_statements import RecordTable
-from kvctl.cassandra.results import CassandraGetResult, Cell
-from kvctl.cassandra.scan_query import ScanQuery
+from kvctl.extensions.cassandra.record_statements import RecordTable
+from kvctl.extensions.cassandra.results import CassandraGetResult, Cell
+from kvctl.extensions.cassandra.scan_query import ScanQuery
 
 
 class RecordScan:

@@ -13,9 +13,6 @@ from cassandra.cluster import ResultSet
 from cassandra.pool import Host
 from cassandra.query import BoundStatement, PreparedStatement
 
-from kvctl.cassandra.conditions import ConditionalWrites, conditional_queries
-from kvctl.cassandra.connection import LIMITS, Connection
-from kvctl.cassandra.results import unsupported
 from kvctl.client.arguments import as_bytes, check_key, check_timeout
 from kvctl.client.operations import (
     DELETE,
@@ -30,20 +27,23 @@ from kvctl.client.operations import (
 from kvctl.client.request_builder import QUORUM_NAMES_HINT
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.errors import ClusterUnreachableError
-from kvctl.stores.cassandra import schema
-from kvctl.stores.cassandra.attempts import Kind, Request
-from kvctl.stores.cassandra.connection import apply_schema
-from kvctl.stores.cassandra.failures import DRIVER_ERRORS
-from kvctl.stores.cassandra.levels import named_level
-from kvctl.stores.cassandra.paging import TableScan
-from kvctl.stores.cassandra.statements import (
+from kvctl.extensions.cassandra.conditions import ConditionalWrites, conditional_queries
+from kvctl.extensions.cassandra.connection import LIMITS, Connection
+from kvctl.extensions.cassandra.results import unsupported
+from kvctl.extensions.targets.cassandra import schema
+from kvctl.extensions.targets.cassandra.attempts import Kind, Request
+from kvctl.extensions.targets.cassandra.connection import apply_schema
+from kvctl.extensions.targets.cassandra.failures import DRIVER_ERRORS
+from kvctl.extensions.targets.cassandra.levels import named_level
+from kvctl.extensions.targets.cassandra.paging import TableScan
+from kvctl.extensions.targets.cassandra.statements import (
     Writes,
     prepare_on_any_node,
     setup_error,
     write_queries,
 )
-from kvctl.stores.cassandra.target import level_for_quorum
-from kvctl.stores.cassandra.ttl import TTL_COLUMNS, ttl_until
+from kvctl.extensions.targets.cassandra.target import level_for_quorum
+from kvctl.extensions.targets.cassandra.ttl import TTL_COLUMNS, ttl_until
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum, quorum_size
 from kvctl_node.errors import InvalidRequestError, TooLargeError, UnavailableError
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvctl.cassandra.snapshot import ClusterSnapshot
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.node_survey import NodeReport, RangeReplicas, Survey
 from kvctl.engine.reports import (
@@ -15,6 +14,7 @@ from kvctl.engine.reports import (
     NodeStatus,
 )
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
 from kvctl.schemas.cluster import BeliefDocument, UnavailableKeyspace
 from kvctl.schemas.replication import HintFilesDocument, HintFilesRow
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from kvctl.client.results import GetResult, PutResult, encode_value
 from kvctl.engine.capabilities import Capability, UnsupportedError
-from kvctl.stores.cassandra.ttl import expiry_from_ttl
+from kvctl.extensions.targets.cassandra.ttl import expiry_from_ttl
 
 
 def unsupported(capability: Capability) -> UnsupportedError:

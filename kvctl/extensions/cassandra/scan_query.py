@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.cassandra.results import unsupported
 from kvctl.client import ScanGaps
 from kvctl.client.arguments import as_bytes, check_count
 from kvctl.engine.capabilities import Capability
+from kvctl.extensions.cassandra.results import unsupported
 from kvctl_node.config.data_centers import Quorum
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kvctl.cassandra.token_ring import TokenRing
 from kvctl.engine.node_survey import NodeReport, PeerView
+from kvctl.extensions.cassandra.token_ring import TokenRing
 
 
 class ClusterSnapshot(NamedTuple):

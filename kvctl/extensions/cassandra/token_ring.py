@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec import UNSET, UnsetType
 
-from kvctl.cassandra.names import find_name
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.node_selectors import check_names
+from kvctl.extensions.cassandra.names import find_name
 from kvctl.schemas.cluster import OwnerDocument, PlaceDocument, RingDocument, SlotDocument
 from kvctl_node.config import ClusterConfig
 
 if TYPE_CHECKING:
-    from kvctl.cassandra.connection import Connection
+    from kvctl.extensions.cassandra.connection import Connection
 
 _RING_SIZES = {"Murmur3Partitioner": 2**64, "RandomPartitioner": 2**127}
 
@@ -135,7 +135,7 @@ def read_ring(connection: Connection, name: str) -> TokenRing:
 
 def with_typed_keys(ring: TokenRing, connection: Connection, table: str | None) -> TokenRing:
     """Return a ring that parses keys as the partition keys of `table`, or of all tables."""
-    from kvctl.cassandra.partition_keys import common_key_types, encode_key  # noqa: PLC0415 - needs the driver
+    from kvctl.extensions.cassandra.partition_keys import common_key_types, encode_key  # noqa: PLC0415 - needs the driver
 
     keyspace = connection.keyspace
     found = connection.user_keyspaces().get(keyspace)
@@ -153,7 +153,7 @@ def with_typed_keys(ring: TokenRing, connection: Connection, table: str | None) 
 
 def read_placements(connection: Connection) -> list[KeyspacePlacement]:
     """Return the replicas of each non-system keyspace that has a replication factor."""
-    from kvctl.stores.cassandra.schema import total_replicas  # noqa: PLC0415 - needs the driver
+    from kvctl.extensions.targets.cassandra.schema import total_replicas  # noqa: PLC0415 - needs the driver
 
     placements = []
     by_strategy: dict[str, list[tuple[float, frozenset[str]]]] = {}

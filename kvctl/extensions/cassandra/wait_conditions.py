@@ -10,17 +10,17 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kvctl.cassandra.availability import gossip_group
-from kvctl.cassandra.reports import require_table
-from kvctl.cassandra.snapshot import ClusterSnapshot
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
+from kvctl.extensions.cassandra.availability import gossip_group
+from kvctl.extensions.cassandra.reports import require_table
+from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.link_fault import Link
 
 if TYPE_CHECKING:
-    from kvctl.cassandra.inspection import Inspector
+    from kvctl.extensions.cassandra.inspection import Inspector
 
 POLL_INTERVAL_S = 0.5
 

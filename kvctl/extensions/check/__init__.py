@@ -2,7 +2,7 @@
 
 The history can come from any key-value store:
 
-    from kvctl.check import History, check
+    from kvctl.extensions.check import History, check
 
     verdict = check(History.read("history.jsonl"), "register", promised=["linearizability"])
     print(verdict.result, verdict.why)
@@ -18,18 +18,19 @@ this order:
    `guarantees`. `shrink` minimizes counterexamples.
 4. `verdict` combines the findings, the required guarantees and the faults into a `Verdict`.
 
-This package does not depend on kvctl's clusters or clients. `kvctl.harness` produces histories by
-running clients against one of the `kvctl.stores` while it injects faults.
+This package does not depend on kvctl's clusters or clients. `kvctl.extensions.check_runner`
+produces histories by running clients against one of the `kvctl.extensions.targets` while it injects
+faults.
 """
 
 from __future__ import annotations
 
-from kvctl.check.analyze import check
-from kvctl.check.guarantees import GUARANTEES, Guarantee
-from kvctl.check.history.history import History
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.history.validation import HistoryError
-from kvctl.check.verdict import Finding, Result, Verdict, Violation
+from kvctl.extensions.check.analyze import check
+from kvctl.extensions.check.guarantees import GUARANTEES, Guarantee
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.history.validation import HistoryError
+from kvctl.extensions.check.verdict import Finding, Result, Verdict, Violation
 from kvctl.schemas.history import HistoryLine
 
 __all__ = [

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from kvctl.check.checkers.counter import check_counters
-from kvctl.check.checkers.linearizability import STATES_MAX, SearchBudget, check_linearizability
-from kvctl.check.checkers.reads import (
+from kvctl.extensions.check.checkers.counter import check_counters
+from kvctl.extensions.check.checkers.linearizability import (
+    STATES_MAX,
+    SearchBudget,
+    check_linearizability,
+)
+from kvctl.extensions.check.checkers.reads import (
     check_convergence,
     check_deletes,
     check_durability,
@@ -15,13 +19,13 @@ from kvctl.check.checkers.reads import (
     check_sessions,
     check_siblings,
 )
-from kvctl.check.checkers.serializability import check_serializability
-from kvctl.check.checkers.supersession import Subhistory
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.history import History
-from kvctl.check.history.validation import HistoryError, Problem
-from kvctl.check.models import MODELS
-from kvctl.check.verdict import Finding, Verdict, build_verdict
+from kvctl.extensions.check.checkers.serializability import check_serializability
+from kvctl.extensions.check.checkers.supersession import Subhistory
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.validation import HistoryError, Problem
+from kvctl.extensions.check.models import MODELS
+from kvctl.extensions.check.verdict import Finding, Verdict, build_verdict
 from kvctl_node.errors import InvalidRequestError
 
 

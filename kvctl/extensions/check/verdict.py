@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple, Self
 
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.history import History
-from kvctl.check.history.operation import Fault, Operation, Outcome
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.operation import Fault, Operation, Outcome
 
 VIOLATIONS_MAX = 20
 """The maximum number of violations stored for each guarantee. All violations are counted."""

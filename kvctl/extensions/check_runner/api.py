@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from kvctl.check.verdict import Verdict, coverage_warnings
-from kvctl.harness.options import Plan, default_workload
-from kvctl.harness.runner import checked_run, log
-from kvctl.stores.fault_schedule import parse_fault_kinds
+from kvctl.extensions.check.verdict import Verdict, coverage_warnings
+from kvctl.extensions.check_runner.options import Plan, default_workload
+from kvctl.extensions.check_runner.runner import checked_run, log
+from kvctl.extensions.targets.fault_schedule import parse_fault_kinds
 from kvctl.text.durations import parse_duration
 
 

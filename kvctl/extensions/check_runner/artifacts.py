@@ -20,11 +20,11 @@ from urllib.parse import quote as quote_path
 
 import msgspec
 
-from kvctl.check.history.history import History
-from kvctl.check.history.jepsen import lines_to_edn, split_by_key
-from kvctl.check.verdict import Verdict
 from kvctl.errors import OutputError
-from kvctl.harness.options import Plan
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.jepsen import lines_to_edn, split_by_key
+from kvctl.extensions.check.verdict import Verdict
+from kvctl.extensions.check_runner.options import Plan
 from kvctl.schemas.history import HistoryLine
 from kvctl.text.sizes import format_size
 from kvctl.text.store_url import without_password
@@ -117,7 +117,7 @@ class RunDirectory:
         _write(self.path / "verdict.json", document)
         if not all(find_spec(name) for name in ("jinja2", "matplotlib")):
             return False
-        from kvctl.harness.report.html import render_report  # noqa: PLC0415 - may not be installed
+        from kvctl.extensions.check_runner.report.html import render_report  # noqa: PLC0415 - may not be installed
 
         page = render_report(history, verdict, title=title, commands=commands)
         _write(self.report_path, page.encode())

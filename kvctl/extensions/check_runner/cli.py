@@ -21,18 +21,6 @@ from typing import Annotated
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from kvctl.check import History, Result, Verdict
-from kvctl.check import check as check_history
-from kvctl.check.guarantees import GUARANTEES, Guarantee
-from kvctl.check.history.formats import read_content
-from kvctl.check.verdict import (
-    build_verdict,
-    coverage_warnings,
-    result_labels,
-    summary_lines,
-    tolerated_note,
-    unknown_reasons,
-)
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
     Level,
@@ -50,13 +38,25 @@ from kvctl.cli.registration import command
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.harness.artifacts import RunDirectory
-from kvctl.harness.options import DEFAULT_NODES, Plan, default_workload
-from kvctl.harness.run_phases import TrialProgress
-from kvctl.harness.runner import checked_run
-from kvctl.harness.workloads import WORKLOADS, get_workload
-from kvctl.stores.fault_schedule import FAULT_CHOICES, FaultKind, parse_fault_kinds
-from kvctl.stores.target import EVENTUAL_GUARANTEES
+from kvctl.extensions.check import History, Result, Verdict
+from kvctl.extensions.check import check as check_history
+from kvctl.extensions.check.guarantees import GUARANTEES, Guarantee
+from kvctl.extensions.check.history.formats import read_content
+from kvctl.extensions.check.verdict import (
+    build_verdict,
+    coverage_warnings,
+    result_labels,
+    summary_lines,
+    tolerated_note,
+    unknown_reasons,
+)
+from kvctl.extensions.check_runner.artifacts import RunDirectory
+from kvctl.extensions.check_runner.options import DEFAULT_NODES, Plan, default_workload
+from kvctl.extensions.check_runner.run_phases import TrialProgress
+from kvctl.extensions.check_runner.runner import checked_run
+from kvctl.extensions.check_runner.workloads import WORKLOADS, get_workload
+from kvctl.extensions.targets.fault_schedule import FAULT_CHOICES, FaultKind, parse_fault_kinds
+from kvctl.extensions.targets.target import EVENTUAL_GUARANTEES
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-from kvctl.stores.target import Target
+from kvctl.extensions.targets.target import Target
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 

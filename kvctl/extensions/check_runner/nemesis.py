@@ -9,11 +9,11 @@ from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from kvctl.check.history.operation import NEMESIS
-from kvctl.check.history.recorder import HistoryRecorder
+from kvctl.extensions.check.history.operation import NEMESIS
+from kvctl.extensions.check.history.recorder import HistoryRecorder
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.target import FaultLifecycle, Target
 from kvctl.schemas.history import LineType
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import FaultLifecycle, Target
 from kvctl_node.errors import StoreError
 
 

@@ -9,7 +9,7 @@ from shlex import quote
 
 import msgspec
 
-from kvctl.stores.fault_schedule import FaultKind
+from kvctl.extensions.targets.fault_schedule import FaultKind
 from kvctl.text.store_url import without_password
 from kvctl_node.config.data_centers import Quorum
 

@@ -24,20 +24,26 @@ from functools import partial
 from itertools import count, product
 from typing import Any, NamedTuple
 
-from kvctl.check.checkers.reads import SETTLE
-from kvctl.check.history.operation import NEMESIS
-from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.cluster.processes.foreground import finish_cleanup
 from kvctl.errors import NodeStartError, WaitTimeoutError
-from kvctl.harness.key_cleanup import KeyCleanup
-from kvctl.harness.nemesis import Nemesis
-from kvctl.harness.options import Plan
-from kvctl.harness.sentinels import SentinelWriter, sentinel_rate_hz
-from kvctl.harness.workloads import WORKLOADS, ClientSession, Workload, WorkloadStep, only_value
+from kvctl.extensions.check.checkers.reads import SETTLE
+from kvctl.extensions.check.history.operation import NEMESIS
+from kvctl.extensions.check.history.recorder import HistoryRecorder
+from kvctl.extensions.check_runner.key_cleanup import KeyCleanup
+from kvctl.extensions.check_runner.nemesis import Nemesis
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.check_runner.sentinels import SentinelWriter, sentinel_rate_hz
+from kvctl.extensions.check_runner.workloads import (
+    WORKLOADS,
+    ClientSession,
+    Workload,
+    WorkloadStep,
+    only_value,
+)
+from kvctl.extensions.targets.base import ChangedError, Store
+from kvctl.extensions.targets.fault_schedule import generate_schedule
+from kvctl.extensions.targets.target import Target
 from kvctl.schemas.history import LineType
-from kvctl.stores.base import ChangedError, Store
-from kvctl.stores.fault_schedule import generate_schedule
-from kvctl.stores.target import Target
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 

@@ -9,11 +9,6 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.check.analyze import check, parse_guarantee, run_checkers
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.history import History
-from kvctl.check.history.recorder import HistoryRecorder
-from kvctl.check.verdict import Result, Verdict, build_verdict
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.engine.base import EngineOptions
@@ -26,15 +21,20 @@ from kvctl.errors import (
     UndecidedError,
     WaitTimeoutError,
 )
-from kvctl.harness.artifacts import RunDirectory
-from kvctl.harness.options import Plan
-from kvctl.harness.run_phases import Trial, TrialProgress, select_workload
-from kvctl.harness.workloads import get_workload
+from kvctl.extensions.check.analyze import check, parse_guarantee, run_checkers
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.recorder import HistoryRecorder
+from kvctl.extensions.check.verdict import Result, Verdict, build_verdict
+from kvctl.extensions.check_runner.artifacts import RunDirectory
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.check_runner.run_phases import Trial, TrialProgress, select_workload
+from kvctl.extensions.check_runner.workloads import get_workload
+from kvctl.extensions.targets.native import KvctlTarget
+from kvctl.extensions.targets.registry import open_target
+from kvctl.extensions.targets.target import RequestOptions, Target, TargetSource
 from kvctl.paths import home_directory
 from kvctl.schemas.history import HistoryLine
-from kvctl.stores.native import KvctlTarget
-from kvctl.stores.registry import open_target
-from kvctl.stores.target import RequestOptions, Target, TargetSource
 from kvctl.text.store_url import parse_url
 
 log = logging.getLogger(__name__)

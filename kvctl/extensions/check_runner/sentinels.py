@@ -22,10 +22,15 @@ from collections.abc import Callable
 from itertools import count
 from typing import NamedTuple
 
-from kvctl.harness.options import Plan
-from kvctl.harness.workloads import ClientSession, RegisterWorkload, Workload, WorkloadStep
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.check_runner.workloads import (
+    ClientSession,
+    RegisterWorkload,
+    Workload,
+    WorkloadStep,
+)
+from kvctl.extensions.targets.base import ReadResult
 from kvctl.schemas.history import LineType
-from kvctl.stores.base import ReadResult
 
 KEYS_MAX = 2000
 RATE_MAX_HZ = 20.0

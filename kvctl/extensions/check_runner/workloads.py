@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.stores.base import BLIND, ChangedError, DataTypeStore, ReadResult, Store
-from kvctl.stores.target import Target
+from kvctl.extensions.targets.base import BLIND, ChangedError, DataTypeStore, ReadResult, Store
+from kvctl.extensions.targets.target import Target
 from kvctl_node.errors import InvalidRequestError
 
 _PLAIN_KEYS_HINT = "run it on a kvctl cluster, with keys that are not linearizable"
@@ -26,7 +26,7 @@ class WorkloadStep(NamedTuple):
     f: str
     value: Any = None
     over: ReadResult | None = None
-    """The earlier read whose result this write supersedes; see `kvctl.stores.base`."""
+    """The earlier read whose result this write supersedes; see `kvctl.extensions.targets.base`."""
 
     @property
     def saw(self) -> tuple[str | None, ...] | None:
@@ -58,7 +58,7 @@ class Workload(ABC):
 
     name: str
     model: str
-    """The name of the model in `kvctl.check.models.MODELS` that checks the history."""
+    """The name of the model in `kvctl.extensions.check.models.MODELS` that checks the history."""
     description: str
     """A short description for help text."""
     mix: Mapping[str, float]

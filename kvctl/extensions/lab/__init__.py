@@ -1,7 +1,8 @@
 """The lab (`kvctl lab`): a simulated cluster that the user advances one step at a time.
 
 The lab runs real `Node` objects in one process, on the simulated clock, network and disks of
-`kvctl.sim`. Nothing waits for real time, and the same seed always produces the same run.
+`kvctl.extensions.simulated_cluster`. Nothing waits for real time, and the same seed always produces
+the same run.
 
 * `steps`: the step language, which gives the user control of the network and the clock.
 * `tui`: displays a run on the dashboard.
@@ -13,6 +14,7 @@ The lab runs real `Node` objects in one process, on the simulated clock, network
 * `examples`: bundled lab scripts.
 * `engine`: runs the real kvctl commands as lab steps.
 * `cli`: the `kvctl lab` commands.
+* `demos`: runs a scenario in the lab.
 
 The lab and the simulator are the only parts of kvctl that may use the node's internals.
 """

@@ -20,22 +20,28 @@ from kvctl.cli.parameters import Between, Names
 from kvctl.cli.registration import command
 from kvctl.engine.config_diff import CHANGEABLE
 from kvctl.errors import ExitCode
-from kvctl.lab.assertions.parser import parse_assertion
-from kvctl.lab.examples import EXAMPLES, example_text
-from kvctl.lab.grading.directories import find_submissions
-from kvctl.lab.grading.grader import EMPTY, Submission, require_unsolved
-from kvctl.lab.grading.report import print_check, print_grades
-from kvctl.lab.grading.workers import CPU_S_DEFAULT, grade_all
-from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.files import check_line, decode_text, read_lines
-from kvctl.lab.puzzles.progress import PuzzleProgress
-from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle
-from kvctl.lab.search.search import find
-from kvctl.lab.steps.mermaid_export import draw
-from kvctl.lab.steps.script import NumberedLine, Script, line_error, numbered_lines, parse_script
-from kvctl.lab.steps.session import StepResult
-from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.steps.state_document import message_documents, run_document
+from kvctl.extensions.lab.assertions.parser import parse_assertion
+from kvctl.extensions.lab.examples import EXAMPLES, example_text
+from kvctl.extensions.lab.grading.directories import find_submissions
+from kvctl.extensions.lab.grading.grader import EMPTY, Submission, require_unsolved
+from kvctl.extensions.lab.grading.report import print_check, print_grades
+from kvctl.extensions.lab.grading.workers import CPU_S_DEFAULT, grade_all
+from kvctl.extensions.lab.puzzles.attempt import Attempt
+from kvctl.extensions.lab.puzzles.files import check_line, decode_text, read_lines
+from kvctl.extensions.lab.puzzles.progress import PuzzleProgress
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle
+from kvctl.extensions.lab.search.search import find
+from kvctl.extensions.lab.steps.mermaid_export import draw
+from kvctl.extensions.lab.steps.script import (
+    NumberedLine,
+    Script,
+    line_error,
+    numbered_lines,
+    parse_script,
+)
+from kvctl.extensions.lab.steps.session import StepResult
+from kvctl.extensions.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.steps.state_document import message_documents, run_document
 from kvctl.schemas.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
 from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress
@@ -111,7 +117,7 @@ def open_lab(
         return ExitCode.DONE
     request_theme(theme)
     check_terminal()
-    from kvctl.lab.tui import narrated_app, puzzle_app  # noqa: PLC0415 - slow to import
+    from kvctl.extensions.lab.tui import narrated_app, puzzle_app  # noqa: PLC0415 - slow to import
 
     app = narrated_app.create_script_app(steps, steps.run_to_marker())
     app.run()
@@ -274,7 +280,7 @@ def puzzles_command(
     else:
         request_theme(theme)
         check_terminal()
-        from kvctl.lab.tui.puzzle_app import play_puzzles  # noqa: PLC0415 - slow to import
+        from kvctl.extensions.lab.tui.puzzle_app import play_puzzles  # noqa: PLC0415 - slow to import
 
         return play_puzzles(puzzle, solved)
     return ExitCode.DONE

@@ -40,18 +40,18 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 import kvctl
-from kvctl.pytest_plugin import factories, options
-from kvctl.pytest_plugin.factories import CLUSTER_FIXTURES, RUNNING, SHARED
-from kvctl.pytest_plugin.fixture_uses import FixtureUses
-from kvctl.pytest_plugin.shared_clusters import SharedClusters
-from kvctl.pytest_plugin.simulation_report import SimulationReport
-from kvctl.pytest_plugin.simulation_setup import SimulationSetup
+from kvctl.extensions.pytest_plugin import factories, options
+from kvctl.extensions.pytest_plugin.factories import CLUSTER_FIXTURES, RUNNING, SHARED
+from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
+from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
+from kvctl.extensions.pytest_plugin.simulation_report import SimulationReport
+from kvctl.extensions.pytest_plugin.simulation_setup import SimulationSetup
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from kvctl.api import Cluster
-    from kvctl.check.verdict import Verdict
+    from kvctl.extensions.check.verdict import Verdict
 
 kvctl_proc = factories.kvctl_proc()
 kvctl_client = factories.kvctl_client("kvctl_proc")
@@ -69,7 +69,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """Validate the options and initialize the plugin's state, without starting a cluster."""
     options.load(config)
     if given := options.given(config, "runs", "seed"):
-        from kvctl.simtest.search.decorator import overrides  # noqa: PLC0415 - loads the simulator
+        from kvctl.extensions.simulate.search.decorator import overrides  # noqa: PLC0415 - loads the simulator
 
         token = overrides.set(given)
         config.add_cleanup(lambda: overrides.reset(token))
@@ -133,7 +133,7 @@ def pytest_runtest_makereport(
         for cluster, name in uses.clusters.items():
             used.setdefault(cluster, default or name)
         for cluster, name in used.items():
-            from kvctl.pytest_plugin.failure_report import report_sections  # noqa: PLC0415 - loads the cluster code
+            from kvctl.extensions.pytest_plugin.failure_report import report_sections  # noqa: PLC0415 - loads the cluster code
 
             report.sections += report_sections(
                 name,
@@ -178,7 +178,7 @@ def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
     HTTP gateway and sets KVCTL_HTTP_URL. The variables are restored after the test. By default,
     they point at the shared cluster (see `kvctl help testing`).
     """
-    from kvctl.pytest_plugin.environment import export  # noqa: PLC0415 - loads the cluster code
+    from kvctl.extensions.pytest_plugin.environment import export  # noqa: PLC0415 - loads the cluster code
 
     config, uses = request.config, request.config.stash[_USES]
     uses.on_use = None
@@ -246,8 +246,8 @@ def kvctl_check(tmp_path: Path, request: pytest.FixtureRequest) -> Callable[...,
 
     Args:
         cluster: A running `kvctl.Cluster` to check. The default is a temporary cluster.
-        **options: Other fields of the run's plan, which `kvctl.harness.options` defines.
+        **options: Other fields of the run's plan; see `kvctl.extensions.check_runner.options`.
     """
-    from kvctl.pytest_plugin.checks import make_check_function  # noqa: PLC0415 - loads all of `kvctl check`
+    from kvctl.extensions.pytest_plugin.checks import make_check_function  # noqa: PLC0415 - loads all of `kvctl check`
 
     return make_check_function(tmp_path, request.node.user_properties)

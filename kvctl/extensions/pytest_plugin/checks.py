@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from kvctl.check.verdict import Result, Verdict, summary_lines
-from kvctl.harness.api import check_cluster
-from kvctl.harness.options import default_workload
+from kvctl.extensions.check.verdict import Result, Verdict, summary_lines
+from kvctl.extensions.check_runner.api import check_cluster
+from kvctl.extensions.check_runner.options import default_workload
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster

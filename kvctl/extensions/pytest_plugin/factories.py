@@ -1,6 +1,6 @@
 """Factories for custom fixtures: a cluster that many tests share, and a client for it.
 
-    from kvctl.pytest_plugin import factories
+    from kvctl.extensions.pytest_plugin import factories
 
     five_nodes = factories.kvctl_proc(nodes=5, mode="strict")
     five_nodes_client = factories.kvctl_client("five_nodes")
@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import kvctl
-from kvctl.pytest_plugin.options import given, with_common_options
-from kvctl.pytest_plugin.shared_clusters import SharedClusters
+from kvctl.extensions.pytest_plugin.options import given, with_common_options
+from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster

@@ -20,7 +20,7 @@ from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.reports import UP
-from kvctl.gateway.error_log import read_errors
+from kvctl.extensions.gateways.error_log import read_errors
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.processes.logs import read_events
 from kvctl.terminal.output import format_row

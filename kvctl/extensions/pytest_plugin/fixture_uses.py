@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from kvctl.pytest_plugin.shared_clusters import SharedClusters
+from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster

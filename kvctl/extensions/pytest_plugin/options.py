@@ -69,13 +69,13 @@ def _check_prefixes(prefixes: list[str]) -> None:
 
 
 def _check_version(version: str) -> None:
-    from kvctl.cassandra.local.install import check_version  # noqa: PLC0415 - only if the option is set
+    from kvctl.extensions.cassandra.local.install import check_version  # noqa: PLC0415 - only if the option is set
 
     check_version(version)
 
 
 def _check_settings(lines: list[str]) -> None:
-    from kvctl.cassandra.local.settings import merge_settings  # noqa: PLC0415 - only if the option is set
+    from kvctl.extensions.cassandra.local.settings import merge_settings  # noqa: PLC0415 - only if the option is set
 
     merge_settings({}, _split_settings(lines))
 

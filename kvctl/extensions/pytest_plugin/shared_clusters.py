@@ -11,7 +11,7 @@ import pytest
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
-    from kvctl.pytest_plugin.baseline import Baseline
+    from kvctl.extensions.pytest_plugin.baseline import Baseline
 
 
 @dataclass
@@ -134,7 +134,7 @@ class SharedClusters:
             return
         for cluster, usage in self._usage.items():
             if usage.is_new or usage.is_prepared:
-                from kvctl.pytest_plugin.baseline import Baseline  # noqa: PLC0415 - loads the cluster code
+                from kvctl.extensions.pytest_plugin.baseline import Baseline  # noqa: PLC0415 - loads the cluster code
 
                 baseline = Baseline.capture(cluster)
                 if baseline is not None and baseline != usage.baseline:

@@ -6,7 +6,7 @@ from collections.abc import Generator
 
 import pytest
 
-from kvctl.simtest.notes import OUTPUT_HEADING, collected_coverage, collected_notes
+from kvctl.extensions.simulate.notes import OUTPUT_HEADING, collected_coverage, collected_notes
 
 EARLIER_LINES_MAX = 10
 """Output before the reported run is kept if it is no longer than this."""

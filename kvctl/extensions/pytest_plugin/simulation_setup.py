@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from kvctl.simtest.notes import simulates_redis
+from kvctl.extensions.simulate.notes import simulates_redis
 
 if TYPE_CHECKING:
-    from kvctl.simtest.redis.setup_writes import Write
+    from kvctl.extensions.simulate.redis.setup_writes import Write
 
 
 class SimulationSetup:
@@ -40,7 +40,7 @@ class SimulationSetup:
             is_observed = fixturedef.argname in self._fixture_names
         if not is_observed:
             return (yield)
-        from kvctl.simtest.redis.setup_writes import recorded_writes  # noqa: PLC0415 - loads the simulator
+        from kvctl.extensions.simulate.redis.setup_writes import recorded_writes  # noqa: PLC0415 - loads the simulator
 
         with recorded_writes() as writes:
             self._writes[fixturedef] = writes
@@ -55,7 +55,7 @@ class SimulationSetup:
         """Provide the writes of a test's own fixtures while it runs."""
         if item not in self._tests:
             return (yield)
-        from kvctl.simtest.redis.setup_writes import as_current_setup  # noqa: PLC0415 - loads the simulator
+        from kvctl.extensions.simulate.redis.setup_writes import as_current_setup  # noqa: PLC0415 - loads the simulator
 
         own = (fixture for fixture in self._writes if fixture.argname in item.fixturenames)
         with as_current_setup([write for fixture in own for write in self._writes[fixture]]):

@@ -3,7 +3,7 @@
 A run is a function of its seed, which determines all timing, its start time and its faults.
 The search draws random faults while a run executes, then tries single faults at each write, and
 shrinks a failure by replaying it with fewer. The clock, the tasks and the cluster are those of
-`kvctl.sim`.
+`kvctl.extensions.simulated_cluster`.
 
 Start with `search.decorator`. Each of these parts imports only those that follow it:
 

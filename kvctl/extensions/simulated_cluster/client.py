@@ -30,7 +30,7 @@ from kvctl.client.operations import (
 from kvctl.client.outcome import rejection_error
 from kvctl.client.request import Pending, PendingGet, PendingPut
 from kvctl.client.topology import ClusterMap
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import IndeterminateError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, Failed, PutKind
 

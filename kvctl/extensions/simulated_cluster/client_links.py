@@ -15,9 +15,9 @@ from itertools import count, product
 from typing import TypeVar
 
 from kvctl.client.environment import Disconnect
-from kvctl.sim.hosts import SimulatedHosts
-from kvctl.sim.network import Link
-from kvctl.sim.tasks import Signal, current_task
+from kvctl.extensions.simulated_cluster.hosts import SimulatedHosts
+from kvctl.extensions.simulated_cluster.network import Link
+from kvctl.extensions.simulated_cluster.tasks import Signal, current_task
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.client_messages import (

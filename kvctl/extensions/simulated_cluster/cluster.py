@@ -22,7 +22,7 @@ import msgspec
 from kvctl.client.outcome import failure_error
 from kvctl.client.request import ScanCursor
 from kvctl.client.topology import ClusterMap, decode_topology
-from kvctl.sim.hosts import SimulatedHosts
+from kvctl.extensions.simulated_cluster.hosts import SimulatedHosts
 from kvctl_node.config import (
     ClusterConfig,
     LimitsConfig,

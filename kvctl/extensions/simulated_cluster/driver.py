@@ -18,10 +18,10 @@ from typing import Any, Self
 
 from kvctl.client.client import Client
 from kvctl.client.environment import Environment
-from kvctl.sim.client_links import SimulatedClientLinks, SimulatedTransport
-from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.hosts import SimulatedHosts
-from kvctl.sim.tasks import Signal, Task, current_task
+from kvctl.extensions.simulated_cluster.client_links import SimulatedClientLinks, SimulatedTransport
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.hosts import SimulatedHosts
+from kvctl.extensions.simulated_cluster.tasks import Signal, Task, current_task
 
 POLL_INTERVAL_S = 0.02
 

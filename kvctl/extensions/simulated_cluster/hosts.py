@@ -17,9 +17,9 @@ from typing import Protocol
 
 import msgspec
 
-from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
-from kvctl.sim.network import SimulatedNetwork
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage, MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.network import SimulatedNetwork
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.forced_removals import Removals
 from kvctl_node.core.node import Node

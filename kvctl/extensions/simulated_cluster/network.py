@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kvctl.sim.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage

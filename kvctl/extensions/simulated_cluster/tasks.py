@@ -22,7 +22,7 @@ from types import FrameType
 from typing import Any
 
 from kvctl.client.thread_slot import ThreadSlot
-from kvctl.sim.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
 
 KILL_ATTEMPTS_MAX = 100
 """A crashed task that catches `TaskKilled` this many times is suspended forever."""

@@ -12,6 +12,7 @@
 * `registry`: opens the target for a URL.
 * `tls`: the TLS settings of a Redis or etcd URL. `connect_errors` explains why connecting failed.
 * `client_adapter`: presents an external store as a client for `kvctl bench`, `load` and `dump`.
+* `load` and `load_preview`: `kvctl load --target`, and its `--dry-run`.
 
 To add a store, implement a `Store` and an `ExternalTarget` that lists the servers, opens
 connections and detects convergence. Then add its URL scheme to `kvctl.text.store_url` and

@@ -22,10 +22,17 @@ from kvctl.client.arguments import as_bytes
 from kvctl.client.batch import default_in_flight
 from kvctl.client.batch_protocols import OnRequest, ReadWriteBatch
 from kvctl.client.operations import DELETE, GET, PUT, GetOptions, PutOptions, Support, WriteOptions
-from kvctl.stores.base import ReadResult, Store, StoreRecord, StoreRequest, decode_key, encode_key
-from kvctl.stores.connect_errors import PERMISSION_HINT
-from kvctl.stores.registry import open_target
-from kvctl.stores.target import DEFAULT_OPTIONS, RequestOptions, Target
+from kvctl.extensions.targets.base import (
+    ReadResult,
+    Store,
+    StoreRecord,
+    StoreRequest,
+    decode_key,
+    encode_key,
+)
+from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.registry import open_target
+from kvctl.extensions.targets.target import DEFAULT_OPTIONS, RequestOptions, Target
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import GetDone

@@ -23,11 +23,11 @@ from typing import Any, Final
 
 import msgspec
 
-from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
-from kvctl.stores.connect_errors import PERMISSION_HINT, diagnose
-from kvctl.stores.process_faults import ExternalTarget
-from kvctl.stores.tls import tls_context
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
+from kvctl.extensions.targets.connect_errors import PERMISSION_HINT, diagnose
+from kvctl.extensions.targets.process_faults import ExternalTarget
+from kvctl.extensions.targets.tls import tls_context
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, split_server, without_secrets
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import IndeterminateError, UnavailableError

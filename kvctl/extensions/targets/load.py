@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
 from kvctl.cli.merge_command import PIPEFAIL_HINT, run_merge_command
 from kvctl.client.results import encode_value
+from kvctl.extensions.targets.base import encode_key
+from kvctl.extensions.targets.client_adapter import THREADS_MAX, StorePending
 from kvctl.schemas.data import DefinitionDocument
-from kvctl.stores.base import encode_key
-from kvctl.stores.client_adapter import THREADS_MAX, StorePending
 from kvctl.terminal.output import Output, Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
@@ -29,7 +29,7 @@ from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreErro
 if TYPE_CHECKING:
     from kvctl.cli.context import Invocation
     from kvctl.client.batch_protocols import BatchRequest
-    from kvctl.stores.client_adapter import StoreClient
+    from kvctl.extensions.targets.client_adapter import StoreClient
 
 STALL_S = 20.0
 """How long writes can go unanswered on every connection before a load abandons the queued ones."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 
-from kvctl.stores.cassandra.ttl import PORTABLE_EXPIRY_MS_MAX, TTL_S_MAX
+from kvctl.extensions.targets.cassandra.ttl import PORTABLE_EXPIRY_MS_MAX, TTL_S_MAX
 from kvctl.terminal.output import Output
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord, quote_text

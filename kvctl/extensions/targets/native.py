@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 
-from kvctl.check.guarantees import Guarantee
 from kvctl.client import Client, ClusterMap
 from kvctl.client.results import GetResult, PutResult
 from kvctl.cluster.config.explain import explain
@@ -14,11 +13,17 @@ from kvctl.cluster.monitoring.wait import Condition, wait_for
 from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.reports import STOPPED
 from kvctl.errors import NodeStartError, UndecidedError, WaitTimeoutError
-from kvctl.stores.base import BLIND, ChangedError, DataTypeStore, ReadResult, Store
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.native_convergence import KeysConverged
-from kvctl.stores.native_faults import LastCopyGuard, TemporaryNodes, fault_lifecycle
-from kvctl.stores.target import EVENTUAL_GUARANTEES, QUORUM_GUARANTEES, FaultLifecycle, Target
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.base import BLIND, ChangedError, DataTypeStore, ReadResult, Store
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.native_convergence import KeysConverged
+from kvctl.extensions.targets.native_faults import LastCopyGuard, TemporaryNodes, fault_lifecycle
+from kvctl.extensions.targets.target import (
+    EVENTUAL_GUARANTEES,
+    QUORUM_GUARANTEES,
+    FaultLifecycle,
+    Target,
+)
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError
 

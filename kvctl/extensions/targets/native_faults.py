@@ -24,10 +24,10 @@ from kvctl.engine.change_request import bootstrap_request, decommission_request
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.targets.fault_schedule import DiskFault, FaultKind, PlannedFault
+from kvctl.extensions.targets.target import FaultLifecycle
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.polling import poll
-from kvctl.stores.fault_schedule import DiskFault, FaultKind, PlannedFault
-from kvctl.stores.target import FaultLifecycle
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.host_fault import AFTER_COMMIT_CRASH_POINT, MACHINE_FAULT, MachineFault

@@ -16,6 +16,8 @@ from pathlib import Path
 import psutil
 
 from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.target import FaultLifecycle, Target
 from kvctl.paths.process_info import process_arguments, process_environment
 from kvctl.processes.discovery import (
     ProcessIdentity,
@@ -25,8 +27,6 @@ from kvctl.processes.discovery import (
 )
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import process_listening_at
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import FaultLifecycle, Target
 from kvctl.text.store_url import split_server
 from kvctl_node.errors import InvalidRequestError, StoreError
 

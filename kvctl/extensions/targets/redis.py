@@ -17,16 +17,21 @@ from typing import Any
 import psutil
 from redis.exceptions import MovedError, ResponseError
 
-from kvctl.check.guarantees import Guarantee
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
+from kvctl.extensions.targets.connect_errors import diagnose
+from kvctl.extensions.targets.process_faults import CONVERGENCE_POLL_INTERVAL_S, ExternalTarget
+from kvctl.extensions.targets.redis_clients import connect, open_client
+from kvctl.extensions.targets.redis_discovery import discover, optional_info
+from kvctl.extensions.targets.redis_errors import (
+    DRIVER_ERRORS,
+    is_indeterminate,
+    redact,
+    unavailable_error,
+)
+from kvctl.extensions.targets.redis_restart import find_start_directory
+from kvctl.extensions.targets.target import EVENTUAL_GUARANTEES
 from kvctl.processes.polling import poll
-from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
-from kvctl.stores.connect_errors import diagnose
-from kvctl.stores.process_faults import CONVERGENCE_POLL_INTERVAL_S, ExternalTarget
-from kvctl.stores.redis_clients import connect, open_client
-from kvctl.stores.redis_discovery import discover, optional_info
-from kvctl.stores.redis_errors import DRIVER_ERRORS, is_indeterminate, redact, unavailable_error
-from kvctl.stores.redis_restart import find_start_directory
-from kvctl.stores.target import EVENTUAL_GUARANTEES
 from kvctl.text.store_url import StoreUrl
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 

@@ -14,8 +14,8 @@ from redis.cluster import ClusterNode
 from redis.exceptions import AuthenticationError, NoPermissionError
 from redis.retry import Retry
 
-from kvctl.stores.redis_errors import DRIVER_ERRORS, unavailable_error
-from kvctl.stores.tls import tls_context
+from kvctl.extensions.targets.redis_errors import DRIVER_ERRORS, unavailable_error
+from kvctl.extensions.targets.tls import tls_context
 from kvctl.text.store_url import StoreUrl, split_server
 
 _NAME_MISMATCHES = (62, 64)

@@ -12,9 +12,13 @@ from typing import Any, NamedTuple
 from redis import Redis
 from redis.exceptions import AuthenticationError, ResponseError
 
-from kvctl.stores.connect_errors import PERMISSION_HINT
-from kvctl.stores.redis_clients import connect, open_client
-from kvctl.stores.redis_errors import DRIVER_ERRORS, is_bad_certificate, unavailable_error
+from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.redis_clients import connect, open_client
+from kvctl.extensions.targets.redis_errors import (
+    DRIVER_ERRORS,
+    is_bad_certificate,
+    unavailable_error,
+)
 from kvctl.text.escaping import shell_join
 from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import UnavailableError

@@ -17,7 +17,7 @@ from redis.exceptions import (
     TimeoutError,
 )
 
-from kvctl.stores.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, without_secrets
 from kvctl_node.errors import UnavailableError
 

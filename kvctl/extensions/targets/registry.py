@@ -5,8 +5,8 @@ from __future__ import annotations
 from importlib import import_module
 from importlib.util import find_spec
 
-from kvctl.stores.etcd import EtcdTarget
-from kvctl.stores.target import DEFAULT_OPTIONS, RequestOptions, Target
+from kvctl.extensions.targets.etcd import EtcdTarget
+from kvctl.extensions.targets.target import DEFAULT_OPTIONS, RequestOptions, Target
 from kvctl.text.install_hints import extra_hint, install_hint
 from kvctl.text.store_url import StoreUrl, parse_url
 from kvctl_node.errors import InvalidRequestError
@@ -33,11 +33,11 @@ def open_url(url: StoreUrl, options: RequestOptions) -> Target:
         return EtcdTarget(url)
     if url.scheme == "redis":
         _require_library("redis")
-        from kvctl.stores.redis import RedisTarget  # noqa: PLC0415 - may not be installed
+        from kvctl.extensions.targets.redis import RedisTarget  # noqa: PLC0415 - may not be installed
 
         return RedisTarget(url)
     require_cassandra_driver()
-    from kvctl.stores.cassandra.target import CassandraTarget  # noqa: PLC0415
+    from kvctl.extensions.targets.cassandra.target import CassandraTarget  # noqa: PLC0415
 
     return CassandraTarget(url, options)
 
@@ -59,7 +59,7 @@ def require_cassandra_driver() -> None:
     from cassandra import DependencyException  # noqa: PLC0415
 
     try:
-        import_module("kvctl.stores.cassandra.target")
+        import_module("kvctl.extensions.targets.cassandra.target")
     except DependencyException as error:
         raise InvalidRequestError(
             "the Cassandra driver has no event loop: neither libev nor asyncore is available",

@@ -6,9 +6,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, Protocol, runtime_checkable
 
-from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import Store
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.base import Store
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import StoreError

@@ -23,7 +23,7 @@ from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.cli_run import Command
 from tests.cli.shown_lines import command_words
 from tests.support.simulated_store import SimulatedStore
-from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryStore, MemoryTarget
 
 
 @pytest.mark.parametrize(
@@ -138,7 +138,7 @@ def test_verify_calls_a_key_of_an_external_store_lost_only_after_reading_all_rep
             write(store, key, value)
 
     monkeypatch.setattr(MemoryStore, "write", lossy_write)
-    monkeypatch.setattr("kvctl.stores.registry.open_url", lambda *_: target)
+    monkeypatch.setattr("kvctl.extensions.targets.registry.open_url", lambda *_: target)
     monkeypatch.setattr(read_back, "RECOVERY_S_MAX", 0)
     options = "--target redis://store:1 --verify --time 10ms --keys 8 -o json"
     outcome = kvctl("bench", *options.split())
@@ -150,7 +150,7 @@ def test_verify_calls_a_key_of_an_external_store_lost_only_after_reading_all_rep
 @pytest.fixture
 def short_run(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Return the arguments for a benchmark of an external store that is in memory."""
-    monkeypatch.setattr("kvctl.stores.registry.open_url", lambda *_: MemoryTarget())
+    monkeypatch.setattr("kvctl.extensions.targets.registry.open_url", lambda *_: MemoryTarget())
     return ["bench", "--target=redis://store:1", "--time=10ms", "--keys=4"]
 
 

@@ -12,13 +12,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kvctl.check import check
-from kvctl.cli.commands.check import GracefulInterrupt
-from kvctl.harness.artifacts import RunDirectory
-from kvctl.harness.options import Plan
+from kvctl.extensions.check import check
+from kvctl.extensions.check_runner.artifacts import RunDirectory
+from kvctl.extensions.check_runner.cli import GracefulInterrupt
+from kvctl.extensions.check_runner.options import Plan
 from kvctl.schemas.reports import VerdictDocument
 from tests.cli.cli_run import Command
-from tests.unit.check.history_builder import make_history
+from tests.unit.extensions.check.history_builder import make_history
 
 JEPSEN_HISTORY = """{:process 0, :type :invoke, :f :write, :value 1}
 {:process 0, :type :ok, :f :write, :value 1}

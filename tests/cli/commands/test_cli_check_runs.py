@@ -9,11 +9,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cli.commands.check import GracefulInterrupt
-from kvctl.harness import run_phases, runner
-from kvctl.harness.api import check_cluster
+from kvctl.extensions.check_runner import run_phases, runner
+from kvctl.extensions.check_runner.api import check_cluster
+from kvctl.extensions.check_runner.cli import GracefulInterrupt
 from tests.cli.cli_run import Command
-from tests.unit.harness.memory_target import MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryTarget
 
 pytestmark = pytest.mark.ci
 

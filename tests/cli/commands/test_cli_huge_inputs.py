@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.check import History
 from kvctl.cli.merge_command import run_merge_command
 from kvctl.dashboard.feeds.base import FeedError
 from kvctl.dashboard.feeds.replay import read_recording
+from kvctl.extensions.check import History
+from kvctl.extensions.check_runner.artifacts import RunDirectory
 from kvctl.gateway.settings import read_secret
-from kvctl.harness.artifacts import RunDirectory
 from kvctl_node.errors import ConfigError, TooLargeError
 from tests.cli.cli_run import Command
 
@@ -27,7 +27,7 @@ def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         "cli.merge_command.OUTPUT_BYTES_MAX",
         "dashboard.feeds.replay.ENTRY_BYTES_MAX",
         "gateway.settings.SECRET_BYTES_MAX",
-        "harness.artifacts.DOCUMENT_BYTES_MAX",
+        "extensions.check_runner.artifacts.DOCUMENT_BYTES_MAX",
     ):
         monkeypatch.setattr(f"kvctl.{name}", LIMIT)
 

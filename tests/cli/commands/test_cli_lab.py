@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.lab.cli import SCRIPT_BYTES_MAX
-from kvctl.lab.puzzles.files import FILE_BYTES_MAX
+from kvctl.extensions.lab.cli import SCRIPT_BYTES_MAX
+from kvctl.extensions.lab.puzzles.files import FILE_BYTES_MAX
 from tests.cli.cli_run import Command
 
 
@@ -174,7 +174,7 @@ def test_the_size_limit_applies_to_every_source_of_steps(
 
     steps = b"put cart apples\nget cart --via n1\n"
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("kvctl.lab.cli.SCRIPT_BYTES_MAX", len(steps))
+    monkeypatch.setattr("kvctl.extensions.lab.cli.SCRIPT_BYTES_MAX", len(steps))
     assert exit_code(steps) == 0
     assert exit_code(steps + b"\n") == 2
 

@@ -15,10 +15,10 @@ from pathlib import Path
 import jsonschema
 import pytest
 
-from kvctl.lab.grading import grader, workers
-from kvctl.lab.grading.directories import find_submissions
-from kvctl.lab.puzzles.progress import FILE
-from kvctl.lab.puzzles.puzzle import all_puzzles
+from kvctl.extensions.lab.grading import grader, workers
+from kvctl.extensions.lab.grading.directories import find_submissions
+from kvctl.extensions.lab.puzzles.progress import FILE
+from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
 from kvctl.paths import home_directory
 from tests.cli.cli_run import Command
 from tests.support.program_commands import program_commands

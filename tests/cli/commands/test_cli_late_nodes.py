@@ -12,9 +12,9 @@ from kvctl.cli.context import Invocation
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.lateness import with_lateness
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl_node.protocol.status import PeerSnapshot
 
 PROMPT = PeerSnapshot(reachable=True, round_trip_ms=1, pace="prompt")

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.stores.target import Target
+from kvctl.extensions.targets.target import Target
 from tests.cli.cli_run import Command
 
 DRY_RUN = ("load", "--target", "cassandra://127.0.0.1", "--dry-run")
@@ -36,7 +36,7 @@ UNMERGEABLE = [
 def target(monkeypatch: pytest.MonkeyPatch) -> Mock:
     fake = Mock(Target)
     fake.missing_schema.return_value = ["CREATE TABLE t"]
-    monkeypatch.setattr("kvctl.stores.client_adapter.open_target", lambda *_: fake)
+    monkeypatch.setattr("kvctl.extensions.targets.client_adapter.open_target", lambda *_: fake)
     return fake
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX
-from kvctl.stores import client_adapter
+from kvctl.extensions.targets import client_adapter
 from tests.cli.cli_run import Command
-from tests.unit.harness.memory_target import MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryTarget
 
 
 @pytest.mark.ci

@@ -13,7 +13,7 @@ import pytest
 from kvctl.text.store_url import parse_url, without_password
 from tests.cli.cli_run import Command
 from tests.cluster.check.external_stores import redis_server
-from tests.unit.stores.test_etcd import serving
+from tests.unit.extensions.targets.test_etcd import serving
 
 MARK = "zq7x"
 """Text between the awkward parts of a password, which no escaping or truncation can hide."""

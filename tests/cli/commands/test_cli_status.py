@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.errors import ClusterUnreachableError
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl.schemas.cluster import UnavailableKeyspace
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault

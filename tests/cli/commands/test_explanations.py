@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.availability import describe_exclusions
 from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.health.availability import describe_exclusions
 from kvctl.cli.commands.gossip import (
     describe_suspicion_times,
     explain_suspicion_causes,
@@ -25,6 +25,7 @@ from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.paths import cluster_directory
 from kvctl.schemas.cluster import (
     BeliefDocument,
@@ -33,7 +34,6 @@ from kvctl.schemas.cluster import (
     OwnerDocument,
     RingDocument,
 )
-from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import GOSSIP, ComparisonRow
 from kvctl_node.protocol.events import NodeEvent

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.lab.steps.args import StepError, parse_args
+from kvctl.extensions.lab.steps.args import StepError, parse_args
 
 pytestmark = pytest.mark.usefixtures("shop", "store")
 

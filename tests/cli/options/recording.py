@@ -23,14 +23,14 @@ from kvctl.cluster.membership.manager import Members
 from kvctl.engine.faults import Healed, Injected
 from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.engine.reports import UpReport
+from kvctl.extensions.targets import client_adapter
 from kvctl.schemas.cluster import ChangesDocument
 from kvctl.schemas.replication import HintsDocument
 from kvctl.schemas.storage import StorageDocument
-from kvctl.stores import client_adapter
 from kvctl_node.protocol.admin_messages import ComparisonRow, PlanAnswer
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.support.simulated_store import CONFIG
-from tests.unit.harness.memory_target import MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryTarget
 
 Calls = dict[str, list[dict[str, Any]]]
 """The arguments of each call, by parameter name, under a name such as `client.put`."""

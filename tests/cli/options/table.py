@@ -14,7 +14,7 @@ from kvctl.client import ScanGaps
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl_node.config import NodeSpec
 from tests.cli.options.effects import (
     Effect,

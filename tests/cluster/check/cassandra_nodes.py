@@ -11,11 +11,11 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
-from kvctl.cassandra.local.install import find_jars
-from kvctl.cassandra.local.jvm import FAST_START, Jvm
-from kvctl.cassandra.local.node_config import LOGBACK
-from kvctl.cassandra.local.requirements import find_java
 from kvctl.errors import NodeStartError
+from kvctl.extensions.cassandra.local.install import find_jars
+from kvctl.extensions.cassandra.local.jvm import FAST_START, Jvm
+from kvctl.extensions.cassandra.local.node_config import LOGBACK
+from kvctl.extensions.cassandra.local.requirements import find_java
 from tests.cluster.check.external_stores import free_ports, is_listening, run_servers
 from tests.support.waiting import wait_until
 
@@ -28,7 +28,11 @@ def unavailable_reason() -> str:
         jars = find_jars()
     except NodeStartError as error:
         return error.message
-    return "" if jars else "Cassandra is missing; run `python -m kvctl.cassandra.local.install`"
+    return (
+        ""
+        if jars
+        else "Cassandra is missing; run `python -m kvctl.extensions.cassandra.local.install`"
+    )
 
 
 @contextmanager

@@ -87,7 +87,7 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
         ]
         for number, (client, peer) in enumerate(zip(clients, peers, strict=True))
     ]
-    from kvctl.stores.etcd import request_server
+    from kvctl.extensions.targets.etcd import request_server
     from kvctl.text.store_url import parse_url
     from kvctl_node.errors import UnavailableError
 

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from kvctl.stores.etcd import request_server
-from kvctl.stores.redis_clients import server_client
+from kvctl.extensions.targets.etcd import request_server
+from kvctl.extensions.targets.redis_clients import server_client
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import UnavailableError
 from tests.cluster.check.external_stores import is_listening, run_servers

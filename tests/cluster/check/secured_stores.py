@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from threading import Thread
 
-from kvctl.stores.etcd import request_server
+from kvctl.extensions.targets.etcd import request_server
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import UnavailableError
 from tests.cluster.check.external_stores import is_listening, run_servers

@@ -12,10 +12,10 @@ import pytest
 from kvctl.bench.runner import run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
-from kvctl.check import Guarantee, Result
-from kvctl.harness.options import Plan
-from kvctl.stores.client_adapter import connect_external
-from kvctl.stores.fault_schedule import FaultKind
+from kvctl.extensions.check import Guarantee, Result
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.targets.client_adapter import connect_external
+from kvctl.extensions.targets.fault_schedule import FaultKind
 from tests.cli.cli_run import Command
 from tests.cluster.check.cassandra_nodes import cassandra_cluster, unavailable_reason
 from tests.support.checked_runs import run_check
@@ -168,7 +168,7 @@ def test_check_detects_last_write_wins_anomalies(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     if result is Result.INVALID:  # A single node has no hints, so wait for them in only one case.
-        monkeypatch.setattr("kvctl.stores.cassandra.target.HINT_SETTINGS", {})
+        monkeypatch.setattr("kvctl.extensions.targets.cassandra.target.HINT_SETTINGS", {})
     plan = Plan(
         workload=workload,
         seed=1,

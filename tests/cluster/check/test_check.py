@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.check import Guarantee, History, Result, Verdict
-from kvctl.stores.fault_schedule import DiskFault, FaultKind, PlannedFault
-from kvctl.stores.native_faults import fault_lifecycle
+from kvctl.extensions.check import Guarantee, History, Result, Verdict
+from kvctl.extensions.targets.fault_schedule import DiskFault, FaultKind, PlannedFault
+from kvctl.extensions.targets.native_faults import fault_lifecycle
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.cluster.command_process import start_kvctl

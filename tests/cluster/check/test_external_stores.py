@@ -16,12 +16,12 @@ from kvctl.bench.read_back import ReadBack
 from kvctl.bench.runner import run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
-from kvctl.check import Guarantee, Result
-from kvctl.harness.options import Plan
-from kvctl.stores.client_adapter import connect_external
-from kvctl.stores.fault_schedule import FaultKind
-from kvctl.stores.registry import open_target
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.check import Guarantee, Result
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.targets.client_adapter import connect_external
+from kvctl.extensions.targets.fault_schedule import FaultKind
+from kvctl.extensions.targets.registry import open_target
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server
@@ -102,7 +102,7 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
 def test_records_round_trip_through_an_external_store(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("kvctl.stores.etcd.KEYS_PER_PAGE", 50)
+    monkeypatch.setattr("kvctl.extensions.targets.etcd.KEYS_PER_PAGE", 50)
     kvctl_command = Command(monkeypatch)
     lines = [{"key": f"a*[{number:04}", "value": "é", "enc": "utf-8"} for number in range(120)]
     lines += [{"key": "a*[binary", "value": "/w==", "enc": "base64"}]

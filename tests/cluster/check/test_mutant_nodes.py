@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.check import Guarantee, Result
-from kvctl.check.verdict import Verdict
-from kvctl.harness.options import Plan
+from kvctl.extensions.check import Guarantee, Result
+from kvctl.extensions.check.verdict import Verdict
+from kvctl.extensions.check_runner.options import Plan
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig
 from tests.cluster.check.mutant_nodes import (
     conditions_always_hold,

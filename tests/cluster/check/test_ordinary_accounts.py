@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 from kvctl.errors import ExitCode
-from kvctl.stores.registry import open_target
+from kvctl.extensions.targets.registry import open_target
 from kvctl.text.store_url import parse_url
 from tests.cli.cli_run import Command
 from tests.cluster.check import restricted_stores

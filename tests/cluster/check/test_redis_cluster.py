@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 import redis
 
-from kvctl.check import Guarantee, Result
-from kvctl.harness.options import Plan
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.process_faults import ExternalTarget
+from kvctl.extensions.check import Guarantee, Result
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.process_faults import ExternalTarget
 from tests.cluster.check.external_stores import redis_cluster
 from tests.support.checked_runs import run_check
 from tests.support.waiting import wait_until

@@ -11,10 +11,10 @@ import psutil
 import pytest
 import redis
 
-from kvctl.check import Guarantee, Result, Verdict
-from kvctl.harness.options import Plan
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.registry import open_target
+from kvctl.extensions.check import Guarantee, Result, Verdict
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.registry import open_target
 from kvctl_node.errors import InvalidRequestError
 from tests.cluster.check.external_stores import processes_in, redis_cluster, redis_server
 from tests.cluster.command_process import start_kvctl

@@ -10,8 +10,8 @@ from contextlib import closing
 import pytest
 
 from kvctl.errors import ExitCode
-from kvctl.stores.redis_clients import server_client
-from kvctl.stores.registry import open_target
+from kvctl.extensions.targets.redis_clients import server_client
+from kvctl.extensions.targets.registry import open_target
 from kvctl.text.store_url import parse_url
 from tests.cli.cli_run import Command
 from tests.cluster.check import secured_stores
@@ -117,7 +117,7 @@ def test_the_default_timeout_outlasts_a_stall(certificates, command, tmp_path):
 
 @pytest.mark.long
 def test_a_load_abandons_its_queue_if_the_store_hangs(certificates, command, tmp_path, monkeypatch):
-    monkeypatch.setattr("kvctl.cli.commands.load_external_store.STALL_S", 0)
+    monkeypatch.setattr("kvctl.extensions.targets.load.STALL_S", 0)
     with secured_redis(tmp_path / "redis", certificates) as url, redis_client(url) as client:
         client.client_pause(600_000, all=False)
         result = command("load", "--timeout=2s", "-o", "json", "--target", url, stdin=INPUT)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from kvctl import Cluster
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
 from kvctl.cluster.home import Home
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.tcp_faults.gateway_files import read_plan, write_plan
 from tests.support.waiting import attempts, wait_until

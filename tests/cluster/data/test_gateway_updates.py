@@ -15,7 +15,7 @@ import redis
 
 from kvctl import ConditionFailedError
 from kvctl.api import Cluster
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings
 from tests.cluster.data.test_http_gateway import Reply
 from tests.support.ports import free_ports

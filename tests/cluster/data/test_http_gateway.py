@@ -25,13 +25,13 @@ from kvctl.api import Cluster
 from kvctl.cluster.env_vars import cluster_environment
 from kvctl.cluster.home import Home
 from kvctl.errors import NodeStartError
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings
 from kvctl_node.errors import ConfigError
 from tests.cli.cli_run import Command
 from tests.support.ports import free_ports
 from tests.support.waiting import wait_until
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 TOKEN = "s3cret"
 CONTEXT = "X-Kvctl-Context"

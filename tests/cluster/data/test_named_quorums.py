@@ -8,7 +8,7 @@ import pytest
 
 import kvctl
 from kvctl.errors import ExitCode
-from kvctl.harness.artifacts import RunDirectory
+from kvctl.extensions.check_runner.artifacts import RunDirectory
 from tests.cli.cli_run import Command
 
 

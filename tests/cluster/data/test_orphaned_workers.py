@@ -16,7 +16,7 @@ from kvctl.api import Cluster
 from tests.support.waiting import wait_until
 
 GRADES_FOREVER = """
-from kvctl.lab.grading import workers
+from kvctl.extensions.lab.grading import workers
 
 class EndlessGrader:
     def __init__(self, puzzle, submission):

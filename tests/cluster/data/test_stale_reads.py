@@ -18,7 +18,7 @@ import pytest
 import redis
 
 import kvctl
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from tests.support.waiting import DEADLINE_S
 

@@ -10,13 +10,13 @@ from typing import Any, NamedTuple
 import jsonschema
 import pytest
 
-from kvctl.cassandra.local.install import find_jars
-from kvctl.cassandra.local.requirements import check_driver, find_java
 from kvctl.cli.commands.schema import build_schema
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode, NodeStartError
+from kvctl.extensions.cassandra.local.install import find_jars
+from kvctl.extensions.cassandra.local.requirements import check_driver, find_java
 from tests.cli.cli_run import Command, CommandResult
 
 TIMEOUT_S = 180.0

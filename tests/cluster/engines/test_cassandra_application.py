@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 import kvctl
-from kvctl.cassandra.local.install import RELEASES, find_jars
-from kvctl.cassandra.local.requirements import check_driver, find_java
 from kvctl.engine.up_options import UpOptions
+from kvctl.extensions.cassandra.local.install import RELEASES, find_jars
+from kvctl.extensions.cassandra.local.requirements import check_driver, find_java
 from tests.cli.cli_run import Command
 
 pytestmark = pytest.mark.slow
@@ -47,7 +47,7 @@ def cluster(
         check_driver()
         find_java(version)
         if find_jars(version) is None:
-            pytest.skip(f"run `python -m kvctl.cassandra.local.install {version}` first")
+            pytest.skip(f"run `python -m kvctl.extensions.cassandra.local.install {version}` first")
     except kvctl.NodeStartError as error:
         pytest.skip(error.message)
     schema = tmp_path_factory.mktemp("schema") / "shop.cql"

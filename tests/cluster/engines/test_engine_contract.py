@@ -21,11 +21,11 @@ from typing import Any
 import pytest
 
 import kvctl
-from kvctl.cassandra.engine import CassandraEngine
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ExitCode
+from kvctl.extensions.cassandra.engine import CassandraEngine
 from kvctl.manual.pages import page_source
 from tests.cluster.engines.contract_clusters import (
     CASSANDRA_URL,

@@ -14,23 +14,23 @@ import pytest
 from msgspec.structs import replace
 
 import kvctl
-from kvctl.cassandra.local import background_tasks, repair
-from kvctl.cassandra.local.cluster_directory import (
+from kvctl.errors import ExitCode, NewerFormatError
+from kvctl.extensions.cassandra.local import background_tasks, repair
+from kvctl.extensions.cassandra.local.cluster_directory import (
     CassandraDirectory,
     JoinMode,
     LocalCluster,
     PendingChange,
 )
-from kvctl.cassandra.local.jvm import Jvm
-from kvctl.cassandra.local.node_config import prepare_node
-from kvctl.cassandra.local.processes import (
+from kvctl.extensions.cassandra.local.jvm import Jvm
+from kvctl.extensions.cassandra.local.node_config import prepare_node
+from kvctl.extensions.cassandra.local.processes import (
     NODETOOL,
     TIMER,
     find_processes,
     node_processes,
     with_role,
 )
-from kvctl.errors import ExitCode, NewerFormatError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import kill_processes, running_nodes
 from kvctl_node.config import QuorumConfig

@@ -1,6 +1,7 @@
 """Tests that demos pass on the console, on real processes, and leave nothing behind.
 
-The other modes are in `tests/dashboard/end_to_end`, and in `tests/unit/demos/test_lab_backend.py`.
+The other modes are in `tests/dashboard/end_to_end`, and in
+`tests/unit/extensions/lab/test_demo_backend.py`.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.api import Cluster
-from kvctl.cassandra.local.install import find_jars
-from kvctl.cassandra.local.requirements import check_driver, find_java
 from kvctl.demos.cluster_fixture import fast_timing
 from kvctl.demos.library import load_bundled_scenario, scenario_text
 from kvctl.engine.reports import UP
 from kvctl.errors import NodeStartError
+from kvctl.extensions.cassandra.local.install import find_jars
+from kvctl.extensions.cassandra.local.requirements import check_driver, find_java
 from tests.cluster.command_process import start_kvctl
 from tests.support.demos import DEMOS, in_batches, leftovers_in, play_concurrently
 from tests.support.waiting import DEADLINE_S

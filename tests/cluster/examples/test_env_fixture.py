@@ -12,7 +12,7 @@ CONFTEST = """
 import os
 import kvctl
 import pytest
-from kvctl.pytest_plugin import factories
+from kvctl.extensions.pytest_plugin import factories
 
 other_proc = factories.kvctl_proc(nodes=1)
 other_client = factories.kvctl_client("other_proc")

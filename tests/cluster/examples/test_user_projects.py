@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from kvctl import Cluster
-from kvctl.pytest_plugin.failure_report import report_sections
+from kvctl.extensions.pytest_plugin.failure_report import report_sections
 
 ROOT = Path(__file__).resolve().parents[3]
 COMMON_NAMES = (
@@ -39,8 +39,9 @@ import sys
 def test_only_the_plugin_itself_is_loaded():
     loaded = {{name for name in sys.modules if name.partition(".")[0] in {names!r}}}
     modules = ("", ".factories", ".fixture_uses", ".options", ".shared_clusters")
-    plugin = {{"kvctl.pytest_plugin" + name for name in (*modules, ".simulation_report")}}
-    plugin |= {{"kvctl.pytest_plugin.simulation_setup", "kvctl.simtest", "kvctl.simtest.notes"}}
+    modules += (".simulation_report", ".simulation_setup")
+    plugin = {{"kvctl.extensions.pytest_plugin" + name for name in modules}}
+    plugin |= {{"kvctl.extensions" + name for name in ("", ".simulate", ".simulate.notes")}}
     import_aliases = {{name for name in loaded if "._compat" in name}}
     assert loaded - import_aliases == {{"kvctl", "kvctl_node", *plugin}}
 """
@@ -54,7 +55,7 @@ def test_a_cluster(kvctl_cluster):
     assert node.OWNER == "the user"
 """
 BREAKS_THE_SHARED_CLUSTER = """
-from kvctl.pytest_plugin import factories
+from kvctl.extensions.pytest_plugin import factories
 
 kvctl_proc = factories.kvctl_proc(nodes=1)
 
@@ -134,7 +135,7 @@ def test_cluster_recovers_from_down_and_remove(kvctl_proc, end):
     getattr(kvctl_proc, end)()
 """
 REUSES_THE_FIXTURE_NAME = """
-from kvctl.pytest_plugin import factories
+from kvctl.extensions.pytest_plugin import factories
 
 kvctl_proc = factories.kvctl_proc(nodes=1)
 
@@ -194,7 +195,7 @@ def project_on_path(tmp_path: Path) -> Project:
 
 def test_the_plugin_is_loaded_by_its_entry_point() -> None:
     [plugin] = [entry for entry in distribution("kvctl").entry_points if entry.group == "pytest11"]
-    assert plugin.value == "kvctl.pytest_plugin"
+    assert plugin.value == "kvctl.extensions.pytest_plugin"
 
 
 @pytest.mark.long

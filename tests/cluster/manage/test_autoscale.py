@@ -9,8 +9,6 @@ from contextlib import contextmanager
 import pytest
 
 import kvctl
-from kvctl.autoscaler import daemon
-from kvctl.autoscaler.daemon import Worker
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.membership.local_deployment import start_new_nodes
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
@@ -18,6 +16,8 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.change_request import bootstrap_request
 from kvctl.engine.up_options import UpOptions
+from kvctl.extensions.autoscaler import daemon
+from kvctl.extensions.autoscaler.daemon import Worker
 from kvctl.paths.lock import hold_lock
 from tests.cluster.fast_timing import fast_config
 from tests.support.waiting import wait_until

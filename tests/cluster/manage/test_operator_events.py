@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.pytest_plugin import failure_report
+from kvctl.extensions.pytest_plugin import failure_report
 from kvctl.schemas.data import EventDocument
 from tests.cli.cli_run import Command
 from tests.support.waiting import wait_until

@@ -11,9 +11,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cassandra.engine import CassandraEngine
-from kvctl.cassandra.local.engine import LocalCassandraEngine
-from kvctl.cassandra.results import CassandraPutResult
 from kvctl.dashboard.actions import tasks
 from kvctl.dashboard.app import KvctlApp
 from kvctl.engine.base import EngineOptions
@@ -21,6 +18,9 @@ from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.node_survey import Survey
 from kvctl.engine.reports import JOINING, LEAVING, UNRESPONSIVE
 from kvctl.errors import KvctlError
+from kvctl.extensions.cassandra.engine import CassandraEngine
+from kvctl.extensions.cassandra.local.engine import LocalCassandraEngine
+from kvctl.extensions.cassandra.results import CassandraPutResult
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument
 from kvctl.schemas.replication import RangeComparison
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeCluster, run_app

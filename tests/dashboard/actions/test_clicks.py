@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
-from kvctl.analysis.write_clock import WriteClock
+from kvctl.analysis.keys.write_clock import WriteClock
 from kvctl.dashboard.widgets.status_bar import status_lines
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeLookups, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import (

@@ -12,8 +12,8 @@ from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.key_hints import Key
-from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.page import LabPage
+from kvctl.extensions.lab.tui.app import LabApp
+from kvctl.extensions.lab.tui.page import LabPage
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
 

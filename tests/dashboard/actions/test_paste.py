@@ -9,10 +9,10 @@ import pytest
 from textual.events import Paste
 from textual.widgets import Input
 
-from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import PuzzleProgress
-from kvctl.lab.puzzles.puzzle import all_puzzles
-from kvctl.lab.tui.puzzle_app import create_puzzle_app
+from kvctl.extensions.lab.puzzles.attempt import Attempt
+from kvctl.extensions.lab.puzzles.progress import PuzzleProgress
+from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
+from kvctl.extensions.lab.tui.puzzle_app import create_puzzle_app
 from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_app, run_dashboard
 

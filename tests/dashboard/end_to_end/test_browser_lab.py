@@ -15,9 +15,9 @@ from threading import Thread
 
 import pytest
 
-from kvctl.lab.examples import EXAMPLES, example_text
-from kvctl.lab.puzzles.puzzle import LIBRARY
-from kvctl.lab.steps.script import parse_script
+from kvctl.extensions.lab.examples import EXAMPLES, example_text
+from kvctl.extensions.lab.puzzles.puzzle import LIBRARY
+from kvctl.extensions.lab.steps.script import parse_script
 from tests.dashboard.end_to_end.browser import Browse, Browser
 from tests.support.waiting import async_attempts
 
@@ -33,8 +33,8 @@ expect old(cart) > 0\r
 """
 PLAY_SCRIPTS = """
 import msgspec
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.steps.state_document import run_document
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.state_document import run_document
 
 def play(text):
     run = parse_script(text).run_to_end()

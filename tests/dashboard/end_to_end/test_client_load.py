@@ -13,7 +13,7 @@ from functools import partial
 import pytest
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.incidents import client_failures
+from kvctl.analysis.timeline.incidents import client_failures
 from kvctl.api import Cluster
 from kvctl.bench.progress import Snapshot
 from kvctl.dashboard.traffic.control import TrafficRun

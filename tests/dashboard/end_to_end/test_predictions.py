@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 import kvctl
 from kvctl.analysis.cluster_view.observation import ProcessStatus
-from kvctl.analysis.request_model import RangeHealth
+from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.cli.app import find_command
 from kvctl.cli.registry import COMMANDS
 from kvctl.dashboard.actions.action import Action

@@ -15,8 +15,8 @@ from kvctl.cluster.slow_motion import SlowMotionLease, end_slow_motion, is_slow_
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.cli import create_live_app
 from kvctl.errors import WaitTimeoutError
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl.paths import ClusterDirectory, open_cluster
 from kvctl_node.config.node_layout import SLOW_MOTION_FILE
 from kvctl_node.runtime.slow_motion_lease import LEASE_S

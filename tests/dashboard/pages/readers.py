@@ -5,8 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, Observation, SiblingVersion
-from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, SubtreeDiff, TreeLevel, TreePosition
-from kvctl.analysis.write_clock import WriteClock
+from kvctl.analysis.keys.write_clock import WriteClock
+from kvctl.analysis.merkle.merkle_diff import (
+    KeyDiff,
+    LevelDiff,
+    SubtreeDiff,
+    TreeLevel,
+    TreePosition,
+)
 from kvctl.dashboard.node_queries import LogLine
 from tests.dashboard.dashboard_pilot import FakeLookups
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, event

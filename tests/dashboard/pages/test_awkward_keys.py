@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_app, run_dashboard
 
 pytestmark = pytest.mark.slow

@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import DivergentKeys, KeyConflict, SiblingVersion
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.cluster_view import build_view
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
+from kvctl.extensions.lab.tui.cluster_view import build_view
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
     Dashboard,

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
-from kvctl.analysis.request_model import RangeHealth
+from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl_node.protocol.link_fault import LinkFault

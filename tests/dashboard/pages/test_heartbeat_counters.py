@@ -8,10 +8,10 @@ from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.node_rows import gossip_table
 from kvctl.demos.command_executor import run_on_engine
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.tui.app import LabApp
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_app
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     all_up,

@@ -32,7 +32,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     no_response,
     node_response,
 )
-from tests.unit.analysis.incidents import two_kills
+from tests.unit.analysis.timeline.incidents import two_kills
 
 
 def event_rows(dashboard: Dashboard) -> list[str]:

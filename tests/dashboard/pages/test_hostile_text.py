@@ -18,7 +18,7 @@ from kvctl.analysis.cluster_view.observation import (
     Observation,
     SiblingVersion,
 )
-from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.node_queries import LogLine

@@ -16,8 +16,8 @@ from kvctl.dashboard.pages import key as key_page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.engine.key_copies import KeyCopies, Reading
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl_node.causality.dvvset import merge_objects
 from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import (
@@ -31,7 +31,7 @@ from tests.dashboard.dashboard_pilot import (
 from tests.dashboard.pages.readers import CART, sample_events
 from tests.dashboard.scripted_feed import ScriptedFeed
 from tests.unit.analysis.cluster_view.scripted_cluster import node_response, put_observation
-from tests.unit.analysis.test_copy_table import compare, holds, write
+from tests.unit.analysis.keys.test_copy_table import compare, holds, write
 
 pytestmark = pytest.mark.slow
 

@@ -13,13 +13,13 @@ from kvctl.dashboard.actions.resolve import keep_sibling
 from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import BAD
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.lab.examples import example_text
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.diagram import SequenceDiagram
-from kvctl.lab.tui.lookups import LabLookups
+from kvctl.extensions.lab.examples import example_text
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.tui.app import LabApp
+from kvctl.extensions.lab.tui.diagram import SequenceDiagram
+from kvctl.extensions.lab.tui.lookups import LabLookups
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 
 
@@ -154,7 +154,9 @@ def test_first_undo_after_opening_replays_no_steps(monkeypatch: pytest.MonkeyPat
     run = Run(None, ["put cart apples", "time 1s", "settle"])
     LabApp(run)
     repeated: list[str] = []
-    monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
+    monkeypatch.setattr(
+        "kvctl.extensions.lab.steps.session._apply", lambda _, line: repeated.append(line)
+    )
     run.undo()
     assert (run.cluster.steps, repeated) == (2, [])
 
@@ -164,7 +166,7 @@ def test_message_list_is_capped_and_the_filter_finds_the_rest(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     shown = 20
-    monkeypatch.setattr("kvctl.lab.tui.page.MESSAGES_SHOWN", shown)
+    monkeypatch.setattr("kvctl.extensions.lab.tui.page.MESSAGES_SHOWN", shown)
 
     async def scenario(lab: Dashboard, run: Run) -> None:
         for number in range(shown):

@@ -7,11 +7,11 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, PairDifference
-from kvctl.analysis.merkle_diff import LevelDiff, SubtreeDiff, TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_diff import LevelDiff, SubtreeDiff, TreeLevel, TreePosition
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.merkle_tree import TreeMarks, tree_lines
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from rich.text import Text
 
-from kvctl.analysis.merkle_diff import TreeComparison, TreeLevel, TreePosition
-from kvctl.analysis.merkle_lookup import fetch_comparison
+from kvctl.analysis.merkle.merkle_diff import TreeComparison, TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_lookup import fetch_comparison
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.repairs import as_of_comparison, current_repairs, recovery_duration_ms
 from kvctl.dashboard.render_context import RenderContext

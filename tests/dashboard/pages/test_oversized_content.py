@@ -7,8 +7,8 @@ import pytest
 from kvctl.analysis.cluster_view.observation import KeyConflict, Observation, SiblingVersion
 from kvctl.dashboard.key_reports import KeyHistory
 from kvctl.dashboard.node_queries import LogLine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_app, run_dashboard
 from tests.dashboard.pages.readers import exchange_status, merkle_lookups
 from tests.dashboard.pages.test_key_page import with_siblings

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.lab.examples import example_text
-from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import PuzzleProgress
-from kvctl.lab.puzzles.puzzle import find_puzzle
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.tui.narrated_app import create_script_app
-from kvctl.lab.tui.puzzle_app import create_puzzle_app
+from kvctl.extensions.lab.examples import example_text
+from kvctl.extensions.lab.puzzles.attempt import Attempt
+from kvctl.extensions.lab.puzzles.progress import PuzzleProgress
+from kvctl.extensions.lab.puzzles.puzzle import find_puzzle
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.tui.narrated_app import create_script_app
+from kvctl.extensions.lab.tui.puzzle_app import create_puzzle_app
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 from tests.support.full_disk import files_cannot_grow
 

@@ -8,7 +8,7 @@ from itertools import pairwise
 from textual.app import App, ComposeResult
 from wcwidth import wcswidth
 
-from kvctl.analysis.request_model import RangeHealth
+from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import layout_arcs
 from kvctl.dashboard.widgets.ring_legend import Rim, scale_rim
 from kvctl.dashboard.widgets.ring_pane import (

@@ -12,12 +12,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.availability import predict_availability
-from kvctl.cassandra.engine import CassandraEngine
-from kvctl.cassandra.local.engine import LocalCassandraEngine
-from kvctl.cassandra.reports import cluster_survey
-from kvctl.cassandra.snapshot import ClusterSnapshot
-from kvctl.cassandra.token_ring import TokenRange, TokenRing
+from kvctl.analysis.health.availability import predict_availability
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.feeds import survey as feed
 from kvctl.dashboard.feeds.base import FeedError
@@ -35,6 +30,11 @@ from kvctl.engine.node_survey import (
     Validation,
 )
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.cassandra.engine import CassandraEngine
+from kvctl.extensions.cassandra.local.engine import LocalCassandraEngine
+from kvctl.extensions.cassandra.reports import cluster_survey
+from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
+from kvctl.extensions.cassandra.token_ring import TokenRange, TokenRing
 from kvctl.schemas.cluster import UnavailableKeyspace
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeCluster, run_app

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.screens import is_typing
-from kvctl.lab.steps.in_flight import quote_arg
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.steps.in_flight import quote_arg
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl.text.escaping import shell_quote
 from tests.dashboard.search.cut_numbers import WIDTHS
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME

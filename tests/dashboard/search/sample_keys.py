@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kvctl.client import KeyValueClient
-from kvctl.lab.steps.in_flight import quote_arg
+from kvctl.extensions.lab.steps.in_flight import quote_arg
 from tests.dashboard.pages import hostile_text
 
 LINEARIZABLE_PREFIX = "lock:"

@@ -15,9 +15,9 @@ import pytest
 from textual import events
 from textual.worker import WorkerFailed
 
-from kvctl.check.shrink import minimize
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.screens import is_typing
+from kvctl.extensions.check.shrink import minimize
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 from tests.dashboard.pages.hostile_text import misrendered_lines
 from tests.dashboard.search.cut_numbers import cut_numbers

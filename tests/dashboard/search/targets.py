@@ -15,11 +15,11 @@ from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.cli import create_live_app
 from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
 from kvctl.dashboard.feeds.replay import Recording, ReplayFeed
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.cluster_view import build_view, cluster_observation, node_observations
-from kvctl.lab.tui.lookups import LabLookups
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.tui.app import LabApp
+from kvctl.extensions.lab.tui.cluster_view import build_view, cluster_observation, node_observations
+from kvctl.extensions.lab.tui.lookups import LabLookups
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from tests.dashboard.search.sample_keys import (

@@ -13,9 +13,9 @@ from kvctl.cli.render.trace import RequestTrace
 from kvctl.cli.request_explanation.evidence import Evidence, Operation
 from kvctl.cli.request_explanation.text import explain_request
 from kvctl.client.client import Client
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from kvctl.sim.hosts import Host
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.hosts import Host
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, decode_object
 from kvctl_node.core.node import Node
 from kvctl_node.errors import CorruptRecordError, StoreError

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 from kvctl.schemas.cluster import PlaceDocument
-from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.errors import StoreError
 from kvctl_node.ring.node_spec import MemberRole
 from kvctl_node.topology.cluster_map import ClusterMap

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kvctl.cli.render.explain import explain_placement
 from kvctl.client.client import fetch_description
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.topology.cluster_map import Phase

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from kvctl.cli.request_explanation.text import explain_request
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from kvctl_node.protocol import repair_messages

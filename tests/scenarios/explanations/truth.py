@@ -10,7 +10,7 @@ import re
 from typing import Any
 
 from kvctl.client import GetResult
-from kvctl.sim.hosts import WALL_START_MS
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 from kvctl_node.causality.dvvset import StoredObject, ValueType, supersedes
 from kvctl_node.errors import IndeterminateError, StoreError
 from kvctl_node.protocol.client_messages import TRACED

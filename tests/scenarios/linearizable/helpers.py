@@ -6,7 +6,7 @@ from itertools import cycle
 
 from msgspec.structs import asdict, replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.register import decode_proposal
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig, TimingConfig
 from kvctl_node.protocol.client_messages import ClientConditionalPut, GetDone, PutDone

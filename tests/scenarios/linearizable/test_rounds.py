@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.hosts import CrashMoment
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment
 from kvctl_node.causality.register import decode_proposal
 from kvctl_node.config import RepairConfig, TimingConfig
 from kvctl_node.errors import FailureKind

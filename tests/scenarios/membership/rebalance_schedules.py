@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import ClientReply, GetDone, PutDone, PutKind
 from kvctl_node.protocol.consensus_messages import MapAccept, MapMessage, MapNews, MapPrepare

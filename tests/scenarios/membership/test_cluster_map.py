@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone
 from tests.scenarios.membership.test_rebalance import newest_topology

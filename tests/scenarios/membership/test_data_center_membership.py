@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import CHANGE

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind

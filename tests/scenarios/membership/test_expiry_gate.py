@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.protocol.client_messages import ClientExpiringPut, ClientPut, PutDone

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import CANCEL, LOST
 from kvctl_node.protocol.client_messages import PutDone, PutKind

@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone

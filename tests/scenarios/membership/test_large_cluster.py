@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.peer_messages import GossipReply
 

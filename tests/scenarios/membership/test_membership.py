@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.membership.failure_detector import Liveness
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import PutDone

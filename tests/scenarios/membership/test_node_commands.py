@@ -10,8 +10,8 @@ from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.cluster.monitoring import wait
 from kvctl.engine.change_request import bootstrap_request, decommission_request, replacement_request
 from kvctl.errors import TakenBackError, WaitTimeoutError
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.consensus_messages import MapAccepted
 from kvctl_node.protocol.repair_messages import MerkleQuery

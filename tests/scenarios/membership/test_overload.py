@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from kvctl.sim.hosts import SimulatedHosts
+from kvctl.extensions.simulated_cluster.hosts import SimulatedHosts
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.membership.failure_detector import Liveness
 from kvctl_node.membership.local_health import MULTIPLIER_MAX

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.errors import UnavailableError
 from kvctl_node.membership.disk_probe import TEST_INTERVAL_S, DiskProbe
 from kvctl_node.ports import Instant

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientDescribe, Description, Failed, PutDone
 from kvctl_node.protocol.consensus_messages import MapMessage

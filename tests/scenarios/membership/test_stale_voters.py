@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.protocol.consensus_messages import MapAccepted
 from tests.scenarios.repair.test_old_backups import backup_disks, restore_disks

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object, encode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff

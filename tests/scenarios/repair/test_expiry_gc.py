@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import RepairConfig, TimingConfig
 from kvctl_node.protocol.client_messages import PutKind
 from kvctl_node.protocol.repair_messages import ReapQuestion

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.analysis.hinted_keys import fetch_hinted_keys
+from kvctl.analysis.keys.hinted_keys import fetch_hinted_keys
 from kvctl_node.protocol.admin_messages import HINT_KEYS
 from kvctl_node.replication.handoff import hinted_handoff
 from tests.support.observed_cluster import ObservedCluster

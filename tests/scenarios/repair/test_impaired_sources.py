@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.protocol.repair_messages import HandoffPut

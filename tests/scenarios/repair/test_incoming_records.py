@@ -6,7 +6,7 @@ must not acknowledge it, because the sender would then drop its own copy.
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import compute_digest
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.repair_messages import (

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.repair_messages import HandoffPut

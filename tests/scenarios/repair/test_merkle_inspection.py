@@ -2,8 +2,13 @@
 
 import pytest
 
-from kvctl.analysis.merkle_diff import TreeLevel, TreePosition, compare_children, compare_keys
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.analysis.merkle.merkle_diff import (
+    TreeLevel,
+    TreePosition,
+    compare_children,
+    compare_keys,
+)
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of

@@ -4,8 +4,8 @@ import dataclasses
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
 from kvctl_node.causality.dvvset import decode_object, encode_object, put_version
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object, encode_context
 from kvctl_node.protocol.peer_messages import ReplicaPut
 from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply, RepairKeys, WitnessQuery

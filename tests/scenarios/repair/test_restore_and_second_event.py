@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import astuple, replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import LimitsConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.repair_messages import MerkleQuery, PruneQuery, WitnessQuery, WitnessReply

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import CORRUPTION_HINT, UnavailableError
 from kvctl_node.protocol.admin_messages import SALVAGE
 from tests.scenarios.repair.helpers import corrupt_keys, position_of

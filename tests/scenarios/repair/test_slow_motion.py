@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import LimitsConfig, RepairConfig
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, REPAIR
 from kvctl_node.protocol.client_messages import PutDone

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, encode_object, put_version
 from kvctl_node.config import LimitsConfig
 from kvctl_node.replication.replica.gc_marks import GcMarkStore

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.protocol.admin_messages import LOST
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck

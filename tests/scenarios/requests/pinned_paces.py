@@ -11,7 +11,7 @@ from itertools import count, islice
 
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.membership.pace import SAMPLES
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutKind

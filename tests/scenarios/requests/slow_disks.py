@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from msgspec.structs import replace
 
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
 from kvctl.transfer.writes import backpressure, usable_nodes
 from kvctl.transfer.writes.backpressure import Backpressure

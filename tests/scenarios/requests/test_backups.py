@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.transfer import backup
 from kvctl.transfer.backup import read_manifest, write_backup
 from kvctl.transfer.formats import jsonl, reader_types

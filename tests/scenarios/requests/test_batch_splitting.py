@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import QuorumConfig
 from kvctl_node.core.admission_control import DATA_PATH_MESSAGES
 from kvctl_node.errors import FailureKind

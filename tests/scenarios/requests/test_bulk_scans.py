@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from kvctl.client import scans
 from kvctl.client.outcome import has_cause
 from kvctl.client.scans import ScanGaps, pages_of
-from kvctl.sim.cluster import SimulatedCluster, expect_reply
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster, expect_reply
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.coordinator import scan as scan_coordinator
 from kvctl_node.errors import StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientScan, FailureCause, ScanDone

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client import Client, connection
-from kvctl.sim.client_links import SimulatedChannel, StreamFault
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.client_links import SimulatedChannel, StreamFault
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.client_messages import ClientPut
 from tests.scenarios.frames import KEYS

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token

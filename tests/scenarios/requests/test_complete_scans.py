@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster, expect_reply
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster, expect_reply
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan, PutDone, PutKind, ScanDone

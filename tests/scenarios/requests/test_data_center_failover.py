@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.cli.app import main
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from tests.support.simulated_store import simulated_store
 
 

@@ -5,8 +5,8 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster, expect_reply
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster, expect_reply
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, encode_object, put_version
 from kvctl_node.causality.idempotency import (

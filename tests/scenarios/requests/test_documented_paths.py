@@ -15,7 +15,7 @@ from types import FrameType
 import pytest
 
 import kvctl_node
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine

@@ -2,7 +2,7 @@
 
 from msgspec.structs import asdict
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientStatus, ClientUpdate, PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaPut

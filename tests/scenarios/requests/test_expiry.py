@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_object, is_deleted

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvctl.cluster.config.explain import explain, explain_levels
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import UnavailableError
 
 DETECTION_S = 8.0

@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import asdict
 
 from kvctl.cluster.config.explain import explain
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.client_messages import ClientUpdate, Failed, PutKind
 from tests.scenarios.responses import context_token, values

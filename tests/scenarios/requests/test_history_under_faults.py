@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.key_history import describe_write, history_entries, trace_history
+from kvctl.analysis.keys.key_history import describe_write, history_entries, trace_history
 from kvctl.cli.render.siblings import describe_dot
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutKind
 from kvctl_node.protocol.peer_messages import ReplicaPut

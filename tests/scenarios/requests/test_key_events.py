@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.key_history import describe_write, extract_writes, trace_effects
-from kvctl.analysis.key_log import mentions_key
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.analysis.keys.key_history import describe_write, extract_writes, trace_effects
+from kvctl.analysis.keys.key_log import mentions_key
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import PutDone, PutKind

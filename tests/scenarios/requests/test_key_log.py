@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.key_log import KeyLog
+from kvctl.analysis.keys.key_log import KeyLog
 from kvctl_node.config import RepairConfig
 from kvctl_node.ports.outbox import KEYS_NAMED_MAX
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, REPAIR

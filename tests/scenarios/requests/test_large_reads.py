@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client import batch as batch_module
-from kvctl.sim.client_links import StreamFault
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import Failed, GetDone
 

@@ -7,21 +7,21 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from kvctl.analysis.availability import (
+from kvctl.analysis.cluster_view.connectivity import node_conditions
+from kvctl.analysis.cluster_view.observation import NodeResponse
+from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_sporadic_failures,
     request_model,
     ring_availability,
 )
-from kvctl.analysis.cluster_view.connectivity import node_conditions
-from kvctl.analysis.cluster_view.observation import NodeResponse
-from kvctl.analysis.impairments import Impairments
-from kvctl.analysis.request_model import RequestModel
-from kvctl.analysis.verdict import verdict
+from kvctl.analysis.health.impairments import Impairments
+from kvctl.analysis.health.request_model import RequestModel
+from kvctl.analysis.health.verdict import verdict
 from kvctl.dashboard.model.ring_walk import walk_key
 from kvctl.engine.lateness import describe_lateness, find_lateness
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.schemas.cluster import BeliefDocument
-from kvctl.sim.network import LinkQuality
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.scenarios.repair.helpers import events
 from tests.scenarios.requests.test_late_peers import LateCluster

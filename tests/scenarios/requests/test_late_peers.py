@@ -7,9 +7,9 @@ from itertools import count
 import msgspec
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.errors import IndeterminateError
 from kvctl_node.membership.local_health import WARM_UP_ROUNDS, LocalHealth
 from kvctl_node.protocol.client_messages import (

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, PER_CLIENT, decode_idempotency_log
 from kvctl_node.config import LimitsConfig, TimingConfig

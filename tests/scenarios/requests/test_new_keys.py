@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from kvctl.sim import hosts
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster import hosts
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_object
 from kvctl_node.config import LimitsConfig

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.dvvset import Sibling, StoredObject, decode_object
 from kvctl_node.causality.idempotency import (

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import asdict, replace
 
 from kvctl.client import GetResult
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.backup_restore import (
     TYPED_SIBLINGS_MAX,
     BackupObject,

@@ -6,8 +6,8 @@ import pytest
 
 from kvctl.client.client import Client
 from kvctl.client.observing import observe_key
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.config import RepairConfig
 from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.errors import FailureKind, InvalidRequestError

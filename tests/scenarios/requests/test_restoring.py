@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.backup_restore import (
     BackupObject,
     encode_backup_object,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster, expect_reply
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster, expect_reply
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind

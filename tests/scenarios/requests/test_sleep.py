@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.client_links import StreamFault
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import IndeterminateError
 from kvctl_node.protocol.peer_messages import PingAck
 from tests.scenarios.repair.helpers import events

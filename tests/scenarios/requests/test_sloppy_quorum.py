@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from kvctl.client import hedging
 from kvctl.client.operations import GET
-from kvctl.sim.client_links import StreamFault
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import LimitsConfig, QuorumConfig
 from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, TRACED, ClientGet, ClientScan
 

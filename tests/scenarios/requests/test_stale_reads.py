@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client.client import Client
-from kvctl.sim.client_links import StreamFault
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 
 pytestmark = pytest.mark.slow

@@ -4,8 +4,12 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client import Client
-from kvctl.sim.client_links import SimulatedChannel, SimulatedTransport, StreamFault
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.client_links import (
+    SimulatedChannel,
+    SimulatedTransport,
+    StreamFault,
+)
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import IndeterminateError
 
 KEYS = [f"k{number}" for number in range(100)]

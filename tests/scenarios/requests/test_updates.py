@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import asdict, replace
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.crdt import INTEGER_MAX, elements_of, total_of

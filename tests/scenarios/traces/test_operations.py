@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.coordinator.recent_operations import BURST_MAX, ROWS_MAX
 from kvctl_node.coordinator.tracer import LEASE_S
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, GetDone, PutDone, PutKind

@@ -8,7 +8,7 @@ from google.protobuf.json_format import Parse
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 from kvctl.cli.render.trace import SILENT_ATTRIBUTE, assemble_trace
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.coordinator.tracer import LEASE_S
 from kvctl_node.protocol.client_messages import (
     TRACED,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Collection
 
-from kvctl.sim.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
 from kvctl_node.protocol.consensus_messages import MapAccept, MapNews, MapPromise, MapStatus
 from kvctl_node.protocol.peer_messages import PeerMessage
 from kvctl_node.topology.cluster_map import ClusterMap, Goal, Phase

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.sim.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
 from kvctl_node.consensus import next_topology, paxos, topology_agreement
 from kvctl_node.consensus.paxos import Acceptor, Proposal, Vote
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator

@@ -10,7 +10,7 @@ import random
 from collections import Counter
 from dataclasses import dataclass, field
 
-from kvctl.sim.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import ConfigError
 from kvctl_node.ring.node_spec import RingNode

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.membership.identity import CLUSTER_MAP, TOPOLOGY_MAY_BE_STALE
 from kvctl_node.protocol.consensus_messages import Ballot

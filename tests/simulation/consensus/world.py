@@ -14,7 +14,7 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.errors import ProtocolError

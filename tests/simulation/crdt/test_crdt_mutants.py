@@ -6,7 +6,7 @@ from inspect import signature
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from tests.scenarios.requests import test_updates as updates
 from tests.simulation.crdt import mutants
 

@@ -17,17 +17,17 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.connectivity import broken_links, serving_nodes
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, Observation
-from kvctl.analysis.divergence import DivergenceDetector
-from kvctl.analysis.hinted_keys import HintedKeys, fetch_hinted_keys
-from kvctl.analysis.key_conflict import to_key_conflict
-from kvctl.analysis.key_history import parse_write
-from kvctl.analysis.merkle_diff import TreeComparison, TreePosition
-from kvctl.analysis.merkle_lookup import fetch_comparison
+from kvctl.analysis.keys.hinted_keys import HintedKeys, fetch_hinted_keys
+from kvctl.analysis.keys.key_conflict import to_key_conflict
+from kvctl.analysis.keys.key_history import parse_write
+from kvctl.analysis.merkle.divergence import DivergenceDetector
+from kvctl.analysis.merkle.merkle_diff import TreeComparison, TreePosition
+from kvctl.analysis.merkle.merkle_lookup import fetch_comparison
 from kvctl.client import Client, GetResult
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.node_queries import Lookups
 from kvctl.dashboard.widgets.fixed_table import FixedTable
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.dashboard.dashboard_pilot import Dashboard, FakeCluster, run_app

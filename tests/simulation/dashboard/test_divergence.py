@@ -6,7 +6,7 @@ from itertools import count
 
 from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.reducer import reduce
-from kvctl.analysis.divergence import DivergenceDetector
+from kvctl.analysis.merkle.divergence import DivergenceDetector
 from kvctl.dashboard.model.convergence import Convergence, SyncState, convergence
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, REPAIR

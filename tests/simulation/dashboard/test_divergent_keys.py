@@ -10,12 +10,12 @@ from itertools import combinations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis import divergent_keys
 from kvctl.analysis.cluster_view.observation import DivergentKeys
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.divergent_keys import DivergentKeyFinder
+from kvctl.analysis.keys import divergent_keys
+from kvctl.analysis.keys.divergent_keys import DivergentKeyFinder
 from kvctl.dashboard.model.sibling_clocks import count_conflicted_keys
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.causality.dvvset import Sibling, decode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.core.admin import records

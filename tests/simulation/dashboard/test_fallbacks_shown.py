@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.availability import request_model, ring_availability
-from kvctl.analysis.quorum_summary import describe_quorum
-from kvctl.analysis.request_model import RangeHealth
+from kvctl.analysis.health.availability import request_model, ring_availability
+from kvctl.analysis.health.quorum_summary import describe_quorum
+from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.model.ring_walk import walk_key
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.topology.cluster_map import Phase

@@ -12,8 +12,8 @@ from collections import Counter
 import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict
-from kvctl.analysis.key_conflict import to_key_conflict
-from kvctl.analysis.key_history import describe_write, parse_write, trace_history
+from kvctl.analysis.keys.key_conflict import to_key_conflict
+from kvctl.analysis.keys.key_history import describe_write, parse_write, trace_history
 from kvctl.client.results import GetResult
 from kvctl.dashboard.model.sibling_clocks import (
     OWN,

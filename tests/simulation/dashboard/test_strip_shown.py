@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 import pytest
 
-from kvctl.analysis.range_strip import FALLBACK_MARK, RangeStrip, plain_lines
+from kvctl.analysis.diagrams.range_strip import FALLBACK_MARK, RangeStrip, plain_lines
 from kvctl.dashboard.model.key_facts import place_key
 from kvctl.dashboard.model.ring_walk import strip_around
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.topology.active_ring import ActiveRing
 from kvctl_node.topology.cluster_map import Phase
 from tests.support.held_change import hold_change

@@ -19,8 +19,8 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.client.replies import REJECTIONS_MAX
 from kvctl.dashboard.feeds.cluster_reporter import ClusterReporter
 from kvctl.dashboard.model.range_map import RangeRole, range_roles
-from kvctl.lab.tui.cluster_view import node_observations
-from kvctl.sim.driver import Driver
+from kvctl.extensions.lab.tui.cluster_view import node_observations
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 from kvctl_node.topology.cluster_map import ClusterMap, Phase

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kvctl.lab.steps.args import StepError
-from kvctl.lab.steps.session import Run, StepResult
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.lab.steps.args import StepError
+from kvctl.extensions.lab.steps.session import Run, StepResult
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut
 from tests.simulation.simulation import CONVERGENCE_S_MAX

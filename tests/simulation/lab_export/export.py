@@ -9,11 +9,11 @@ from string import ascii_lowercase
 
 import msgspec
 
-from kvctl.check.shrink import minimize
-from kvctl.lab.search.shrink import play_until, shrink_run
-from kvctl.lab.steps.record_text import format_bytes
-from kvctl.lab.steps.script import HERE
-from kvctl.lab.steps.settings import Settings, parse_settings
+from kvctl.extensions.check.shrink import minimize
+from kvctl.extensions.lab.search.shrink import play_until, shrink_run
+from kvctl.extensions.lab.steps.record_text import format_bytes
+from kvctl.extensions.lab.steps.script import HERE
+from kvctl.extensions.lab.steps.settings import Settings, parse_settings
 from kvctl_node.errors import StoreError
 from tests.simulation.lab_export.checked_session import CheckedRun
 from tests.simulation.lab_export.recorded_run import RecordedRun

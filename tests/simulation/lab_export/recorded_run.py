@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from kvctl.lab.steps.message_labels import GOSSIP, KINDS, MAP, MessageLabeler
-from kvctl.sim.hosts import Host
+from kvctl.extensions.lab.steps.message_labels import GOSSIP, KINDS, MAP, MessageLabeler
+from kvctl.extensions.simulated_cluster.hosts import Host
 from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.options import Options
 from tests.simulation.simulation import Simulation

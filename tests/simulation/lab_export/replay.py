@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from itertools import count, pairwise
 from typing import NamedTuple
 
-from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.in_flight import InFlightMessage
-from kvctl.lab.steps.settings import Settings
+from kvctl.extensions.lab.steps.grammar import parse_step
+from kvctl.extensions.lab.steps.in_flight import InFlightMessage
+from kvctl.extensions.lab.steps.settings import Settings
 from kvctl_node.errors import StoreError
 from tests.simulation.lab_export.checked_session import CheckedCluster, CheckedRun
 from tests.simulation.lab_export.recorded_run import Delivery, MessageClass, RecordedRun

@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl_node.errors import StoreError
 from tests.simulation import mutants
 from tests.simulation.__main__ import main

@@ -22,7 +22,7 @@ from kvctl.cluster.membership.finalize import resume_change
 from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.engine.change_request import MembershipChange, decommission_request, replacement_request
 from kvctl.errors import ClusterUnreachableError
-from kvctl.sim.tasks import Task
+from kvctl.extensions.simulated_cluster.tasks import Task
 from kvctl_node.config import LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import DEFAULT_DC_REPLICAS_MAX
 from kvctl_node.errors import ProtocolError, StoreError, UnavailableError

@@ -16,10 +16,10 @@ from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapsho
 from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S
 from kvctl.errors import LockedError, NodeStartError, WaitTimeoutError
-from kvctl.sim.driver import Driver
-from kvctl.sim.hosts import SimulatedHosts
-from kvctl.sim.memory_storage import MemoryStorageEngine
-from kvctl.sim.tasks import Signal, Task, current_task
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.hosts import SimulatedHosts
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.tasks import Signal, Task, current_task
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.forced_removals import Removals
 from kvctl_node.membership.identity import CLUSTER_MAP

@@ -16,9 +16,9 @@ from kvctl.cluster.membership.diagnoses import membership_diagnoses
 from kvctl.cluster.membership.restore_votes import Responses, unblock_startup
 from kvctl.engine.change_request import MembershipChange, decommission_request
 from kvctl.engine.inventory import Diagnosis
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from kvctl.sim.tasks import current_task
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.tasks import current_task
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.register import is_proposal, to_proposal
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig

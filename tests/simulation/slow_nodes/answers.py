@@ -23,9 +23,9 @@ from functools import partial
 from itertools import count, product
 
 from kvctl import ScanGaps
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.errors import IndeterminateError, StoreError
 from tests.simulation.slow_nodes.applications import SimulatedAsyncClient, SimulatedEventLoop
 

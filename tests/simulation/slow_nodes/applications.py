@@ -15,10 +15,10 @@ from typing import Any
 
 from kvctl.client.async_client import AsyncClient
 from kvctl.client.client import Client
-from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.driver import Driver
-from kvctl.sim.tasks import Signal, current_task
-from kvctl.simtest.adapters.traced_async_client import _SimulatedRequestLoop
+from kvctl.extensions.simulate.adapters.traced_async_client import _SimulatedRequestLoop
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.tasks import Signal, current_task
 from kvctl_node.errors import StoreError
 from tests.simulation.slow_nodes.scenario import Scenario
 

@@ -15,9 +15,9 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from functools import partial
 
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
 from tests.simulation.slow_nodes.applications import SimulatedAsyncClient, SimulatedEventLoop

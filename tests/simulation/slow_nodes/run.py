@@ -11,10 +11,10 @@ from operator import methodcaller
 from kvctl.client.client import Client
 from kvctl.client.request import PendingGet, PendingPut
 from kvctl.client.results import GetResult
-from kvctl.sim.client_links import StreamFault
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from kvctl.sim.network import PERFECT, LinkQuality
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.extensions.simulated_cluster.network import PERFECT, LinkQuality
 from tests.simulation.slow_nodes.applications import APPLICATIONS, SimulatedAsyncClient, Step
 from tests.simulation.slow_nodes.scenario import VICTIM, Scenario
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.check.history.operation import Outcome
+from kvctl.extensions.check.history.operation import Outcome
 from kvctl_node.errors import IndeterminateError, StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply
 

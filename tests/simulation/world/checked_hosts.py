@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from kvctl.sim.hosts import Host, SimulatedHosts
-from kvctl.sim.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.hosts import Host, SimulatedHosts
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.node import Node
 from kvctl_node.protocol.admin_messages import NewMember

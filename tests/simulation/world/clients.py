@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from kvctl.check.history.operation import Outcome
 from kvctl.client import Batch, Client, GetResult, PutResult
+from kvctl.extensions.check.history.operation import Outcome
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError
 from kvctl_node.protocol.client_messages import ClientUpdate, GetDone
 from tests.simulation.options import CLUSTER_ID, Action

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.dvvset import Sibling, StoredObject
 from kvctl_node.causality.idempotency import decode_idempotency_log

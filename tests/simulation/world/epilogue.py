@@ -15,8 +15,8 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
-from kvctl.sim.memory_storage import DiskImage
-from kvctl.sim.network import LinkQuality
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.network import LinkQuality
 from tests.simulation.operator.recovery import check_recovery
 from tests.simulation.options import CLOCK_FAULTS, Fault
 from tests.simulation.world.drills import Drills

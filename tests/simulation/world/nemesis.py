@@ -11,10 +11,10 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kvctl.sim.client_links import StreamFault
-from kvctl.sim.hosts import CrashMoment
-from kvctl.sim.memory_storage import DiskImage
-from kvctl.sim.network import Link, LinkQuality
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.network import Link, LinkQuality
 from kvctl_node.ports import Position, Record
 from kvctl_node.protocol.admin_messages import REPAIR
 from kvctl_node.protocol.client_messages import ClientAdmin

@@ -27,8 +27,8 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
-from kvctl.check.history.operation import Outcome
-from kvctl.sim.network import Link
+from kvctl.extensions.check.history.operation import Outcome
+from kvctl.extensions.simulated_cluster.network import Link
 from kvctl_node.causality.backup_restore import restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.context_token import decode_token

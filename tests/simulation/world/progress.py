@@ -6,7 +6,7 @@ import random
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kvctl.sim.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, decode_idempotency_log
 from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import majority

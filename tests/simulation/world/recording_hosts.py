@@ -8,9 +8,9 @@ from __future__ import annotations
 import random
 from typing import Any, NamedTuple
 
-from kvctl.lab.steps.in_flight import quote_arg
-from kvctl.sim.memory_storage import DiskImage
-from kvctl.sim.network import Link
+from kvctl.extensions.lab.steps.in_flight import quote_arg
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.network import Link
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.config import ClusterConfig

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.check.checkers.linearizability import SearchBudget, is_linearizable
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models.register import Register
+from kvctl.extensions.check.checkers.linearizability import SearchBudget, is_linearizable
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.models.register import Register
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.register import decode_proposal, revision_of

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kvctl.sim.memory_storage import DiskImage
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
 from kvctl_node.protocol import repair_messages as repairs
 from kvctl_node.protocol.admin_messages import SALVAGE
 from kvctl_node.protocol.client_messages import ClientAdmin

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import reduce
 from typing import TYPE_CHECKING
 
-from kvctl.sim.network import PERFECT
+from kvctl.extensions.simulated_cluster.network import PERFECT
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, merge_objects
 from tests.simulation.world.history import KeyHistory, PutState, Write
 from tests.simulation.world.oracle import decode_cached, sibling_dots_of

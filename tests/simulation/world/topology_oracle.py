@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from kvctl.sim.hosts import Host
+from kvctl.extensions.simulated_cluster.hosts import Host
 from kvctl_node.config import QuorumConfig
 from kvctl_node.core.node import Node
 from kvctl_node.topology.cluster_map import ClusterMap, Phase

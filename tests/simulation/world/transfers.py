@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from kvctl.client import Client
 from kvctl.client.scans import ScanGaps
-from kvctl.sim.hosts import WALL_START_MS
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 from kvctl.transfer.backup import overlapping_read_quorum, read_manifest, write_backup
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
 from kvctl.transfer.restore import Restorer

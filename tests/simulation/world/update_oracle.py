@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from kvctl.check.history.operation import Outcome
+from kvctl.extensions.check.history.operation import Outcome
 from kvctl_node.protocol.client_messages import UpdateOperation
 from tests.simulation.world.calls import Call
 from tests.simulation.world.violation import Violation

@@ -13,9 +13,9 @@ from kvctl.bench.run_lock import is_running, marked_as_running
 from kvctl.bench.runner import run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
-from tests.unit.harness.memory_target import MemoryTarget
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
+from tests.unit.extensions.check_runner.memory_target import MemoryTarget
 
 RUNNING, DECIMAL, FINISHED = 0xABCDE, 0x20270104, 0xFFFFF
 
@@ -67,7 +67,7 @@ def test_each_run_is_locked_under_an_id_of_its_own_and_published(
 ) -> None:
     locks, publisher = [], MagicMock()
     publisher.following.return_value.__enter__.side_effect = lambda *_: locks.extend(home.iterdir())
-    monkeypatch.setattr("kvctl.stores.registry.open_url", lambda *_: MemoryTarget())
+    monkeypatch.setattr("kvctl.extensions.targets.registry.open_url", lambda *_: MemoryTarget())
     config = WorkerConfig(options=WorkloadOptions(seconds=0.005, keys=4), target="redis://store:1")
     for _ in range(2):
         report = run_bench(config, publisher=publisher)

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from kvctl.bench.progress import Snapshot
 from kvctl.bench.runner import BenchReport, aggregate
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.schemas.reports import BenchInterval
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
 
 pytestmark = pytest.mark.slow
 

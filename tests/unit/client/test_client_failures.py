@@ -20,8 +20,8 @@ from kvctl.client.operations import PUT
 from kvctl.client.request import ATTEMPT_MIN_S, plan_attempt
 from kvctl.client.scans import ScanGaps
 from kvctl.errors import ClusterUnreachableError, exit_code_of
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.errors import (
     FailureKind,
     IndeterminateError,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from kvctl.analysis.key_log import KeyLog
+from kvctl.analysis.keys.key_log import KeyLog
 from kvctl.dashboard.key_reports import HistoryFollower, KeyHistory
 from tests.support.observed_cluster import ObservedCluster
 

@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.demos.cluster_fixture import fast_timing
-from kvctl.demos.lab_backend import create_lab_run
 from kvctl.demos.library import load_bundled_scenario, scenario_names, scenario_text
 from kvctl.demos.scenario import (
     SCENARIO_BYTES_MAX,
@@ -20,6 +19,7 @@ from kvctl.demos.scenario import (
 )
 from kvctl.demos.variables import Variables, variable_names
 from kvctl.errors import exit_code_of
+from kvctl.extensions.lab.demos.backend import create_lab_run
 from kvctl_node.config import TimingConfig
 from kvctl_node.config.loader import load_config
 from kvctl_node.errors import ConfigError, InvalidRequestError

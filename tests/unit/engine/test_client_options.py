@@ -12,7 +12,7 @@ from kvctl.client.async_client import simulated_connect_async
 from kvctl.client.client import set_allow_stale, simulated_connect
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.base import EngineOptions
-from kvctl.gateway.redis import server
+from kvctl.extensions.gateways.redis import server
 from kvctl.gateway.settings import GatewaySettings
 from tests.cli.stopped_cluster import make_cluster
 
@@ -86,7 +86,9 @@ def test_cassandra_rejects_stale_reads_before_it_connects(
     monkeypatch: pytest.MonkeyPatch, allow_stale
 ) -> None:
     connection = Mock(side_effect=AssertionError)
-    monkeypatch.setattr("kvctl.cassandra.engine.CassandraEngine._new_connection", connection)
+    monkeypatch.setattr(
+        "kvctl.extensions.cassandra.engine.CassandraEngine._new_connection", connection
+    )
     with pytest.raises(kvctl.InvalidRequestError, match="allow_stale"):
         kvctl.connect(CASSANDRA, allow_stale=allow_stale)
     with pytest.raises(kvctl.InvalidRequestError, match="allow_stale"):

@@ -5,13 +5,13 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 
 LINK = LinkSelector.parse("link", ["n1>n2"])
 WithNewOption = namedtuple(

@@ -6,9 +6,9 @@ import pytest
 
 from kvctl.demos.command_executor import run_on_engine
 from kvctl.engine.node_selectors import select_nodes
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 
 
 def test_a_data_center_takes_precedence_over_a_zone() -> None:

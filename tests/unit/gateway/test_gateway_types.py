@@ -5,7 +5,7 @@ import pytest
 from kvctl.errors import NodeStartError
 from kvctl.gateway import gateway_types
 from kvctl.gateway.gateway_types import HTTP, REDIS
-from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import ConfigError

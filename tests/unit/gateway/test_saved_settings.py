@@ -15,10 +15,10 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from kvctl.extensions.gateways.http import server as http_server
+from kvctl.extensions.gateways.redis import server as redis_server
 from kvctl.gateway.gateway_types import HTTP, REDIS
-from kvctl.gateway.http import server as http_server
-from kvctl.gateway.http.settings import HttpGatewaySettings
-from kvctl.gateway.redis import server as redis_server
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings, listen
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.sections import LimitsConfig

@@ -14,8 +14,8 @@ from dataclasses import is_dataclass
 from importlib import import_module
 
 import kvctl
-from kvctl import pytest_plugin
-from kvctl.pytest_plugin import factories
+from kvctl.extensions import pytest_plugin
+from kvctl.extensions.pytest_plugin import factories
 from tests.unit.manual.docstrings import (
     Member,
     code_list,
@@ -25,7 +25,7 @@ from tests.unit.manual.docstrings import (
     signature,
 )
 
-PUBLIC_MODULES = ("kvctl", "kvctl.client", "kvctl.check")
+PUBLIC_MODULES = ("kvctl", "kvctl.client", "kvctl.extensions.check")
 _CLIENT_INTERNALS = (
     "begin_anew check_replicas number_next remember remembered reset_after_fork "
     "set_next_request_id usual_in_flight"
@@ -59,7 +59,7 @@ MAIN_NAMES = (
 TYPE_GROUPS = {
     "Request types": ("kvctl.client",),
     "Cluster management types": ("kvctl.engine", "kvctl.gateway", "kvctl.cluster.faults.affected"),
-    "Checker types": ("kvctl.check",),
+    "Checker types": ("kvctl.extensions.check",),
     "Node status types": ("kvctl_node.protocol.status",),
     "Low-level types": ("kvctl",),
 }
@@ -293,7 +293,7 @@ def _fixtures() -> Iterator[str]:
             lines = [f"* `{argument}`: {text}" for argument, text in docstring.arguments]
             yield "\n".join([*lines, *(f"* {_raises(*error)}" for error in docstring.errors)])
     for factory in (factories.kvctl_proc, factories.kvctl_client, factories.kvctl_async_client):
-        yield f"### kvctl.pytest_plugin.factories.{factory.__name__}"
+        yield f"### kvctl.extensions.pytest_plugin.factories.{factory.__name__}"
         yield from _function("", Member(factory.__name__, factory.__doc__, factory), {})
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kvctl.cassandra.engine import CassandraEngine
-from kvctl.cassandra.local.engine import LocalCassandraEngine
 from kvctl.cli.parsing import Command
 from kvctl.cli.registration import all_commands
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability
+from kvctl.extensions.cassandra.engine import CassandraEngine
+from kvctl.extensions.cassandra.local.engine import LocalCassandraEngine
 
 ENGINES = {
     "Built-in": BuiltinEngine.capabilities,

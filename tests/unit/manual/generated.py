@@ -20,7 +20,6 @@ from typing import Any, get_args
 import msgspec
 from msgspec import inspect as types
 
-from kvctl.check.guarantees import GUARANTEES
 from kvctl.cli.commands.schema import SCHEMAS, find_structs
 from kvctl.cli.equivalents import TOOLS
 from kvctl.cli.registry import COMMANDS
@@ -33,12 +32,13 @@ from kvctl.engine.config_diff import APPLIED_AT_START
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode
-from kvctl.gateway.redis.dispatch import COMMANDS as REDIS_COMMANDS
-from kvctl.gateway.redis.dispatch import REASONS
-from kvctl.harness.workloads import WORKLOADS
-from kvctl.lab.assertions.metrics import METRICS
-from kvctl.lab.examples import EXAMPLES, example_summary
-from kvctl.lab.steps.grammar import STEPS
+from kvctl.extensions.check.guarantees import GUARANTEES
+from kvctl.extensions.check_runner.workloads import WORKLOADS
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS as REDIS_COMMANDS
+from kvctl.extensions.gateways.redis.dispatch import REASONS
+from kvctl.extensions.lab.assertions.metrics import METRICS
+from kvctl.extensions.lab.examples import EXAMPLES, example_summary
+from kvctl.extensions.lab.steps.grammar import STEPS
 from kvctl.manual.catalog import GUIDE_GROUPS, page_groups, topics
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl.schemas.base import class_definition, documented_fields

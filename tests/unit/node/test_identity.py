@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.membership.identity import (
     ACTOR_EPOCH_GAP,

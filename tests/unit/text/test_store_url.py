@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.harness.artifacts import RunDirectory
-from kvctl.harness.options import Plan
+from kvctl.extensions.check_runner.artifacts import RunDirectory
+from kvctl.extensions.check_runner.options import Plan
 from kvctl.text.store_url import (
     StoreUrl,
     is_store_url,

@@ -1,7 +1,7 @@
 """The entry point of a local cluster's background tasks.
 
-    python -m kvctl.cassandra.local.background_tasks DIRECTORY membership
-    python -m kvctl.cassandra.local.background_tasks DIRECTORY timer ID DUE_MS
+    python -m kvctl.extensions.cassandra.local.background_tasks DIRECTORY membership
+    python -m kvctl.extensions.cassandra.local.background_tasks DIRECTORY timer ID DUE_MS
 
 A timer ends a `--for` or a `--ttl`. It does nothing if a later command has canceled its action.
 """
@@ -11,15 +11,19 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from kvctl.cassandra.local import nodes
-from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster, lock_cluster
-from kvctl.cassandra.local.membership import carry_out
-from kvctl.cassandra.local.node_log import is_serving
-from kvctl.cassandra.local.processes import node_processes
-from kvctl.cassandra.local.readiness import startup_error
-from kvctl.cassandra.local.timer_failures import failure_line
-from kvctl.cassandra.local.up_down import take_down
 from kvctl.engine.caller import Caller
+from kvctl.extensions.cassandra.local import nodes
+from kvctl.extensions.cassandra.local.cluster_directory import (
+    CassandraDirectory,
+    LocalCluster,
+    lock_cluster,
+)
+from kvctl.extensions.cassandra.local.membership import carry_out
+from kvctl.extensions.cassandra.local.node_log import is_serving
+from kvctl.extensions.cassandra.local.processes import node_processes
+from kvctl.extensions.cassandra.local.readiness import startup_error
+from kvctl.extensions.cassandra.local.timer_failures import failure_line
+from kvctl.extensions.cassandra.local.up_down import take_down
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.polling import poll
 from kvctl.processes.supervisor import START, due_nodes, resume_due_nodes, sleep_until

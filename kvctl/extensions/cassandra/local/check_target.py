@@ -7,10 +7,10 @@ import time
 from kvctl.engine.base import Engine
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
+from kvctl.extensions.targets.cassandra.target import CassandraTarget
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.target import FaultLifecycle, RequestOptions
 from kvctl.processes.discovery import GRACE_S
-from kvctl.stores.cassandra.target import CassandraTarget
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import FaultLifecycle, RequestOptions
 from kvctl.text.store_url import StoreUrl, split_server
 
 

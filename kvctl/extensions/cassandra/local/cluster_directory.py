@@ -21,16 +21,16 @@ from typing import TypeVar
 
 import msgspec
 
-from kvctl.cassandra.local.processes import (
+from kvctl.engine.caller import Caller
+from kvctl.engine.operator_events import OperatorAction
+from kvctl.errors import HomeError
+from kvctl.extensions.cassandra.local.processes import (
     TIMER,
     node_processes,
     python_command,
     reject_elsewhere,
     spawn,
 )
-from kvctl.engine.caller import Caller
-from kvctl.engine.operator_events import OperatorAction
-from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.supervisor import STOPPED, ScheduledAction

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvctl.cassandra.local.cluster_directory import LocalCluster
-from kvctl.cassandra.local.jvm import Jvm
-from kvctl.cassandra.local.keyspace import cql_session
-from kvctl.cassandra.local.settings import decode_value, effective_settings, merge_settings
-from kvctl.cassandra.local.settings_check import check_settings
 from kvctl.engine.config_diff import with_setting
 from kvctl.errors import ContradictionError
+from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
+from kvctl.extensions.cassandra.local.jvm import Jvm
+from kvctl.extensions.cassandra.local.keyspace import cql_session
+from kvctl.extensions.cassandra.local.settings import (
+    decode_value,
+    effective_settings,
+    merge_settings,
+)
+from kvctl.extensions.cassandra.local.settings_check import check_settings
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
@@ -28,7 +32,7 @@ def read_settings(cluster: LocalCluster, *names: str) -> dict[str, object]:
     if values.keys() >= set(names):
         return {name: values[name] for name in names or values}
     with cql_session(cluster) as session:
-        from kvctl.stores.cassandra.connection import wait_for_result  # noqa: PLC0415 - needs the driver
+        from kvctl.extensions.targets.cassandra.connection import wait_for_result  # noqa: PLC0415 - needs the driver
 
         future = session.execute_async("SELECT name, value FROM system_views.settings")
         rows = wait_for_result(future, writes=False)

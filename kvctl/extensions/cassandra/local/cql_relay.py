@@ -14,8 +14,8 @@ import logging
 from collections.abc import Iterable
 from typing import Any
 
-from kvctl.cassandra.local.cluster_directory import HOST
-from kvctl.cassandra.local.cql_frames import CqlFraming
+from kvctl.extensions.cassandra.local.cluster_directory import HOST
+from kvctl.extensions.cassandra.local.cql_frames import CqlFraming
 from kvctl.tcp_faults.interceptor import Interceptors, reset_transport
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.faults.link_faults import Claim, Disruption

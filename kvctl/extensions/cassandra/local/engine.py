@@ -10,40 +10,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from kvctl.cassandra.engine import CassandraEngine
-from kvctl.cassandra.hint_files import HintsDirectory
-from kvctl.cassandra.local import nodes as lifecycle
-from kvctl.cassandra.local.cluster_directory import (
-    DEFAULT_DC,
-    HOST,
-    CassandraDirectory,
-    LocalCluster,
-    lock_cluster,
-)
-from kvctl.cassandra.local.configure import change_settings, read_settings
-from kvctl.cassandra.local.cql_file import read_statements
-from kvctl.cassandra.local.flush_compact import run_storage_command
-from kvctl.cassandra.local.keyspace import (
-    KEYSPACE,
-    cluster_url,
-    cql_session,
-    ensure_keyspace,
-    own_login,
-    serving_nodes,
-    serving_url,
-    truncate_tables,
-)
-from kvctl.cassandra.local.membership import CassandraMembers
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_config import requires_password
-from kvctl.cassandra.local.node_log import mark_killed
-from kvctl.cassandra.local.nodetool import nodetool_command
-from kvctl.cassandra.local.processes import node_processes, nodes_elsewhere
-from kvctl.cassandra.local.readiness import wait_for_any_node, wait_until_serving
-from kvctl.cassandra.local.repair import compare_nodes, repair_nodes, wait_until_equal
-from kvctl.cassandra.local.schema_file import restore_schema
-from kvctl.cassandra.local.status import local_status
-from kvctl.cassandra.local.up_down import bring_up, take_down
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected
@@ -55,6 +21,42 @@ from kvctl.engine.reports import UP, ClusterStatus, Rows, UpReport
 from kvctl.engine.up_options import UpOptions
 from kvctl.engine.wait_syntax import validate_condition
 from kvctl.errors import ClusterNotFoundError, ClusterUnreachableError, UndecidedError
+from kvctl.extensions.cassandra.engine import CassandraEngine
+from kvctl.extensions.cassandra.hint_files import HintsDirectory
+from kvctl.extensions.cassandra.local import nodes as lifecycle
+from kvctl.extensions.cassandra.local.cluster_directory import (
+    DEFAULT_DC,
+    HOST,
+    CassandraDirectory,
+    LocalCluster,
+    lock_cluster,
+)
+from kvctl.extensions.cassandra.local.configure import change_settings, read_settings
+from kvctl.extensions.cassandra.local.cql_file import read_statements
+from kvctl.extensions.cassandra.local.flush_compact import run_storage_command
+from kvctl.extensions.cassandra.local.keyspace import (
+    KEYSPACE,
+    cluster_url,
+    cql_session,
+    ensure_keyspace,
+    own_login,
+    serving_nodes,
+    serving_url,
+    truncate_tables,
+)
+from kvctl.extensions.cassandra.local.membership import CassandraMembers
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.node_config import requires_password
+from kvctl.extensions.cassandra.local.node_log import mark_killed
+from kvctl.extensions.cassandra.local.nodetool import nodetool_command
+from kvctl.extensions.cassandra.local.processes import node_processes, nodes_elsewhere
+from kvctl.extensions.cassandra.local.readiness import wait_for_any_node, wait_until_serving
+from kvctl.extensions.cassandra.local.repair import compare_nodes, repair_nodes, wait_until_equal
+from kvctl.extensions.cassandra.local.schema_file import restore_schema
+from kvctl.extensions.cassandra.local.status import local_status
+from kvctl.extensions.cassandra.local.up_down import bring_up, take_down
+from kvctl.extensions.targets.registry import require_cassandra_driver
+from kvctl.extensions.targets.target import RequestOptions, Target
 from kvctl.paths import choose_cluster, cluster_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import is_attached
@@ -63,8 +65,6 @@ from kvctl.processes.supervisor import RESUME, START, kill_nodes, set_paused, un
 from kvctl.schemas.cluster import DownDocument
 from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
-from kvctl.stores.registry import require_cassandra_driver
-from kvctl.stores.target import RequestOptions, Target
 from kvctl.text.store_url import StoreUrl
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.node_layout import LOG_FILE
@@ -73,7 +73,7 @@ from kvctl_node.protocol.link_fault import Link, LinkFault
 
 if TYPE_CHECKING:
     from kvctl.bench.worker import WorkerConfig
-    from kvctl.cassandra.client import CassandraClient
+    from kvctl.extensions.cassandra.client import CassandraClient
 
 PROCESS_CAPABILITIES = frozenset(
     {
@@ -171,7 +171,7 @@ class LocalCassandraEngine(CassandraEngine):
         Raise `UndecidedError` if a node is not up, because the run could never converge.
         """
         require_cassandra_driver()
-        from kvctl.cassandra.local.check_target import LocalCassandraTarget  # noqa: PLC0415 - needs the driver
+        from kvctl.extensions.cassandra.local.check_target import LocalCassandraTarget  # noqa: PLC0415 - needs the driver
 
         for node in self.status(timeout_s=_HEALTH_TIMEOUT_S).nodes:
             if node.state != UP:

@@ -7,10 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
-from kvctl.cassandra.local.cluster_directory import LocalCluster
-from kvctl.cassandra.local.keyspace import serving_nodes, system_keyspaces
-from kvctl.cassandra.local.nodetool import Deadline, run_nodetool
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
+from kvctl.extensions.cassandra.local.keyspace import serving_nodes, system_keyspaces
+from kvctl.extensions.cassandra.local.nodetool import Deadline, run_nodetool
 from kvctl.processes.polling import poll
 from kvctl.schemas.storage import NodeStorage, StorageDocument
 

@@ -1,6 +1,7 @@
 """Finding the Cassandra server's jars, and downloading them with Maven.
 
-Run `python -m kvctl.cassandra.local.install [VERSION]` to download them in advance, as in a CI job.
+Run `python -m kvctl.extensions.cassandra.local.install [VERSION]` to download them in advance, as
+in a CI job.
 
 A version is a series such as `4.1`, or a release such as `4.1.7`.
 """

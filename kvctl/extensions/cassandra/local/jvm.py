@@ -9,10 +9,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.cassandra.local.cluster_directory import LocalCluster
-from kvctl.cassandra.local.install import default_version, ensure_jars, series_of
-from kvctl.cassandra.local.requirements import find_java
-from kvctl.cassandra.local.settings import INITIAL_HEAP_MB
+from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
+from kvctl.extensions.cassandra.local.install import default_version, ensure_jars, series_of
+from kvctl.extensions.cassandra.local.requirements import find_java
+from kvctl.extensions.cassandra.local.settings import INITIAL_HEAP_MB
 
 SERVER_CLASS = "org.apache.cassandra.service.CassandraDaemon"
 _OPENED = """

@@ -8,12 +8,16 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import Any, NamedTuple
 
-from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
-from kvctl.cassandra.local.node_log import is_serving
-from kvctl.cassandra.local.processes import active_nodes
-from kvctl.cassandra.local.requirements import check_driver
-from kvctl.cassandra.local.tokens import Replication, configured_replication, replica_sets
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.cassandra.local.cluster_directory import HOST, LocalCluster
+from kvctl.extensions.cassandra.local.node_log import is_serving
+from kvctl.extensions.cassandra.local.processes import active_nodes
+from kvctl.extensions.cassandra.local.requirements import check_driver
+from kvctl.extensions.cassandra.local.tokens import (
+    Replication,
+    configured_replication,
+    replica_sets,
+)
 from kvctl.text.store_url import StoreUrl, parse_url
 
 KEYSPACE = "kvctl"
@@ -63,8 +67,8 @@ def serving_url(cluster: LocalCluster) -> StoreUrl:
 def cql_session(cluster: LocalCluster, login: tuple[str, str] | None = None) -> Iterator[Any]:
     """Yield a driver session, by default with kvctl's own login. Raises `StoreError`."""
     check_driver()
-    from kvctl.stores.cassandra.connection import open_session
-    from kvctl.stores.target import RequestOptions
+    from kvctl.extensions.targets.cassandra.connection import open_session
+    from kvctl.extensions.targets.target import RequestOptions
 
     user, password = login or own_login(cluster)
     url = serving_url(cluster)._replace(user=user, password=password)
@@ -77,8 +81,8 @@ def cql_session(cluster: LocalCluster, login: tuple[str, str] | None = None) -> 
 
 def ensure_keyspace(cluster: LocalCluster, session: Any) -> None:
     """Create the `kvctl` keyspace and its table if missing, with the configured replication."""
-    from kvctl.stores.cassandra.connection import apply_schema
-    from kvctl.stores.cassandra.schema import TABLE, missing_definition
+    from kvctl.extensions.targets.cassandra.connection import apply_schema
+    from kvctl.extensions.targets.cassandra.schema import TABLE, missing_definition
 
     factors = configured_replication(cluster.config)
     options = "".join(f", '{dc}': {factor}" for dc, factor in factors.items())
@@ -108,7 +112,7 @@ def read_schema(cluster: LocalCluster) -> Schema:
     with cql_session(cluster) as session:
         from cassandra.util import unix_time_from_uuid1
 
-        from kvctl.stores.cassandra.connection import wait_for_result
+        from kvctl.extensions.targets.cassandra.connection import wait_for_result
 
         query = "SELECT keyspace_name, replication FROM system_schema.keyspaces"
         future = session.execute_async(query)
@@ -128,7 +132,7 @@ def read_schema(cluster: LocalCluster) -> Schema:
 def system_keyspaces() -> frozenset[str]:
     """Return the names of Cassandra's own keyspaces."""
     check_driver()
-    from kvctl.stores.cassandra.schema import SYSTEM_KEYSPACES
+    from kvctl.extensions.targets.cassandra.schema import SYSTEM_KEYSPACES
 
     return SYSTEM_KEYSPACES
 
@@ -137,7 +141,7 @@ def truncate_tables(session: Any) -> None:
     """Delete the rows of every table outside Cassandra's own keyspaces. All nodes must be up."""
     from cassandra.metadata import protect_name
 
-    from kvctl.stores.cassandra.connection import SCHEMA_TIMEOUT_S, wait_for_result
+    from kvctl.extensions.targets.cassandra.connection import SCHEMA_TIMEOUT_S, wait_for_result
 
     statements = [
         f"TRUNCATE {protect_name(name)}.{protect_name(table)}"
@@ -156,9 +160,9 @@ def estimate_size(cluster: LocalCluster, replication: Replication) -> tuple[int,
     running replica are left out.
     """
     check_driver()
-    from kvctl.cassandra.connection import Connection
-    from kvctl.stores.cassandra.connection import CONNECT_TIMEOUT_S, wait_for_result
-    from kvctl.stores.cassandra.schema import table_name
+    from kvctl.extensions.cassandra.connection import Connection
+    from kvctl.extensions.targets.cassandra.connection import CONNECT_TIMEOUT_S, wait_for_result
+    from kvctl.extensions.targets.cassandra.schema import table_name
 
     config, serving = cluster.config, serving_nodes(cluster)
     names = {spec.client_port: spec.name for spec in config.nodes}

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from kvctl.cassandra.local.cluster_directory import LocalCluster
-from kvctl.cassandra.local.processes import node_processes
-from kvctl.cassandra.local.replication import Keyspace, range_replicas, user_keyspaces
-from kvctl.cassandra.local.tokens import ANY_DC, Replication, in_dc
 from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ContradictionError
+from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
+from kvctl.extensions.cassandra.local.processes import node_processes
+from kvctl.extensions.cassandra.local.replication import Keyspace, range_replicas, user_keyspaces
+from kvctl.extensions.cassandra.local.tokens import ANY_DC, Replication, in_dc
 from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec
 from kvctl_node.config.data_centers import majority

@@ -11,13 +11,13 @@ from __future__ import annotations
 import secrets
 from collections import Counter
 
-from kvctl.cassandra.local.cluster_directory import DEFAULT_DC, LocalCluster
-from kvctl.cassandra.local.keyspace import DEFAULT_LOGIN, OWN_ROLE, cql_session
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_config import requires_password
-from kvctl.cassandra.local.nodetool import Deadline, run_nodetool
-from kvctl.cassandra.local.readiness import unready_reason
 from kvctl.errors import NodeStartError
+from kvctl.extensions.cassandra.local.cluster_directory import DEFAULT_DC, LocalCluster
+from kvctl.extensions.cassandra.local.keyspace import DEFAULT_LOGIN, OWN_ROLE, cql_session
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.node_config import requires_password
+from kvctl.extensions.cassandra.local.nodetool import Deadline, run_nodetool
+from kvctl.extensions.cassandra.local.readiness import unready_reason
 from kvctl.processes.discovery import running_nodes
 from kvctl.processes.polling import poll
 from kvctl_node.errors import UnavailableError
@@ -81,7 +81,7 @@ def _create_role(cluster: LocalCluster) -> None:
     password = secrets.token_hex(16)
     options = f"WITH SUPERUSER = true AND LOGIN = true AND PASSWORD = '{password}'"
     with cql_session(cluster, DEFAULT_LOGIN) as session:
-        from kvctl.stores.cassandra.connection import apply_schema  # noqa: PLC0415 - needs the driver
+        from kvctl.extensions.targets.cassandra.connection import apply_schema  # noqa: PLC0415 - needs the driver
 
         apply_schema(
             session, [f"DROP ROLE IF EXISTS {OWN_ROLE}", f"CREATE ROLE {OWN_ROLE} {options}"]
@@ -95,7 +95,7 @@ def _replicate_roles(cluster: LocalCluster, login: tuple[str, str] | None = None
     factors = "".join(f", '{dc}': {count}" for dc, count in counts.items())
     replication = f"{{'class': 'NetworkTopologyStrategy'{factors}}}"
     with cql_session(cluster, login) as session:
-        from kvctl.stores.cassandra.connection import apply_schema  # noqa: PLC0415 - needs the driver
+        from kvctl.extensions.targets.cassandra.connection import apply_schema  # noqa: PLC0415 - needs the driver
 
         apply_schema(session, [f"ALTER KEYSPACE system_auth WITH replication = {replication}"])
     names = cluster.config.names

@@ -9,11 +9,13 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
-from kvctl.cassandra.local.membership import CANCELED
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_log import larger_heap_command, ran_out_of_memory
-from kvctl.cassandra.local.processes import (
+from kvctl.engine.inventory import Diagnosis
+from kvctl.engine.reports import ClusterSummary
+from kvctl.extensions.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
+from kvctl.extensions.cassandra.local.membership import CANCELED
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.node_log import larger_heap_command, ran_out_of_memory
+from kvctl.extensions.cassandra.local.processes import (
     PROXY,
     find_processes,
     node_processes,
@@ -21,9 +23,7 @@ from kvctl.cassandra.local.processes import (
     reject_elsewhere,
     with_role,
 )
-from kvctl.cassandra.local.timer_failures import timer_failures
-from kvctl.engine.inventory import Diagnosis
-from kvctl.engine.reports import ClusterSummary
+from kvctl.extensions.cassandra.local.timer_failures import timer_failures
 from kvctl.processes.discovery import kill_processes
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import StoreError

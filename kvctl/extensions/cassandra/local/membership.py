@@ -12,8 +12,13 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from kvctl.cassandra.local import nodes
-from kvctl.cassandra.local.cluster_directory import (
+from kvctl.engine.caller import Caller
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.change_request import MembershipChange
+from kvctl.engine.loss_estimate import DataLossEstimate
+from kvctl.errors import ContradictionError, KvctlError, NameTakenError, WaitTimeoutError
+from kvctl.extensions.cassandra.local import nodes
+from kvctl.extensions.cassandra.local.cluster_directory import (
     DEFAULT_DC,
     HOST,
     CassandraDirectory,
@@ -23,19 +28,19 @@ from kvctl.cassandra.local.cluster_directory import (
     PendingChange,
     lock_cluster,
 )
-from kvctl.cassandra.local.keyspace import KEYSPACE, estimate_size, serving_nodes
-from kvctl.cassandra.local.last_replica_guards import check_decommission, estimate_loss
-from kvctl.cassandra.local.login import set_up_login
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_log import (
+from kvctl.extensions.cassandra.local.keyspace import KEYSPACE, estimate_size, serving_nodes
+from kvctl.extensions.cassandra.local.last_replica_guards import check_decommission, estimate_loss
+from kvctl.extensions.cassandra.local.login import set_up_login
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.node_log import (
     current_run,
     has_joined_ring,
     has_seen_peer,
     is_serving,
     peer_verdicts,
 )
-from kvctl.cassandra.local.nodetool import Deadline, require_running, run_nodetool
-from kvctl.cassandra.local.processes import (
+from kvctl.extensions.cassandra.local.nodetool import Deadline, require_running, run_nodetool
+from kvctl.extensions.cassandra.local.processes import (
     MEMBERSHIP,
     launching,
     node_processes,
@@ -43,10 +48,10 @@ from kvctl.cassandra.local.processes import (
     spawn,
     with_role,
 )
-from kvctl.cassandra.local.readiness import wait_until_ready
-from kvctl.cassandra.local.replication import user_keyspaces
-from kvctl.cassandra.local.requirements import check_memory
-from kvctl.cassandra.local.tokens import (
+from kvctl.extensions.cassandra.local.readiness import wait_until_ready
+from kvctl.extensions.cassandra.local.replication import user_keyspaces
+from kvctl.extensions.cassandra.local.requirements import check_memory
+from kvctl.extensions.cassandra.local.tokens import (
     ANY_DC,
     Replication,
     Tokens,
@@ -55,11 +60,6 @@ from kvctl.cassandra.local.tokens import (
     shares,
     tokens_for_new_node,
 )
-from kvctl.engine.caller import Caller
-from kvctl.engine.capabilities import UnsupportedError
-from kvctl.engine.change_request import MembershipChange
-from kvctl.engine.loss_estimate import DataLossEstimate
-from kvctl.errors import ContradictionError, KvctlError, NameTakenError, WaitTimeoutError
 from kvctl.processes.discovery import ProcessState, kill_processes, process_state, running_nodes
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports

@@ -7,14 +7,18 @@ from contextlib import contextmanager, suppress
 
 from msgspec.structs import replace
 
-from kvctl.cassandra.local.cluster_directory import (
+from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault, require_supported
+from kvctl.engine.link_selectors import LinkSelector
+from kvctl.engine.node_selectors import node_groups
+from kvctl.errors import ClusterNotFoundError, NodeStartError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.cluster_directory import (
     HOST,
     LocalCluster,
     read_document,
     write_document,
 )
-from kvctl.cassandra.local.node_log import is_serving, last_lines, peer_verdicts
-from kvctl.cassandra.local.processes import (
+from kvctl.extensions.cassandra.local.node_log import is_serving, last_lines, peer_verdicts
+from kvctl.extensions.cassandra.local.processes import (
     PROXY,
     Launch,
     active_nodes,
@@ -23,11 +27,7 @@ from kvctl.cassandra.local.processes import (
     spawn,
     with_role,
 )
-from kvctl.cassandra.local.proxy import NetworkPlan, ProxyStatus
-from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault, require_supported
-from kvctl.engine.link_selectors import LinkSelector
-from kvctl.engine.node_selectors import node_groups
-from kvctl.errors import ClusterNotFoundError, NodeStartError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.proxy import NetworkPlan, ProxyStatus
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, kill_processes, process_state
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import check_port, is_free

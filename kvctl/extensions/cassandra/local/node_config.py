@@ -7,16 +7,16 @@ import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from kvctl.cassandra.local.cluster_directory import (
+from kvctl.errors import HomeError
+from kvctl.extensions.cassandra.local.cluster_directory import (
     DEFAULT_DC,
     DEFAULT_RACK,
     HOST,
     JoinMode,
     LocalCluster,
 )
-from kvctl.cassandra.local.jvm import FAST_START, Jvm
-from kvctl.cassandra.local.settings import Settings, heap_mb, jvm_options, yaml_settings
-from kvctl.errors import HomeError
+from kvctl.extensions.cassandra.local.jvm import FAST_START, Jvm
+from kvctl.extensions.cassandra.local.settings import Settings, heap_mb, jvm_options, yaml_settings
 from kvctl.paths import make_private_directory, write_private_file
 
 LOGBACK = """\

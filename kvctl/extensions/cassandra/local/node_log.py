@@ -10,9 +10,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.cassandra.local.cluster_directory import LocalCluster
-from kvctl.cassandra.local.settings import HEAP, heap_mb
 from kvctl.errors import HomeError
+from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
+from kvctl.extensions.cassandra.local.settings import HEAP, heap_mb
 from kvctl.text.escaping import escape_unprintable
 
 _START_MARK = "INFO  kvctl: starting the node\n"

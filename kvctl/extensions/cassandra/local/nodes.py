@@ -9,20 +9,20 @@ from __future__ import annotations
 import shutil
 from collections.abc import Sequence
 
-from kvctl.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
-from kvctl.cassandra.local.jvm import Jvm
-from kvctl.cassandra.local.keyspace import cql_session, ensure_keyspace
-from kvctl.cassandra.local.last_replica_guards import check_wipe
-from kvctl.cassandra.local.login import set_up_login
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_config import prepare_node
-from kvctl.cassandra.local.node_log import is_serving, mark_start
-from kvctl.cassandra.local.nodetool import require_running
-from kvctl.cassandra.local.processes import Launch, java_tags, launching, node_processes
-from kvctl.cassandra.local.readiness import wait_until_ready
-from kvctl.cassandra.local.requirements import check_memory
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import HomeError
+from kvctl.extensions.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
+from kvctl.extensions.cassandra.local.jvm import Jvm
+from kvctl.extensions.cassandra.local.keyspace import cql_session, ensure_keyspace
+from kvctl.extensions.cassandra.local.last_replica_guards import check_wipe
+from kvctl.extensions.cassandra.local.login import set_up_login
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.node_config import prepare_node
+from kvctl.extensions.cassandra.local.node_log import is_serving, mark_start
+from kvctl.extensions.cassandra.local.nodetool import require_running
+from kvctl.extensions.cassandra.local.processes import Launch, java_tags, launching, node_processes
+from kvctl.extensions.cassandra.local.readiness import wait_until_ready
+from kvctl.extensions.cassandra.local.requirements import check_memory
 from kvctl.processes.discovery import ProcessIdentity, running_nodes
 from kvctl.processes.ports import check_port
 from kvctl.processes.supervisor import RUNNING, Names, kill_nodes, reject_paused, terminate_nodes

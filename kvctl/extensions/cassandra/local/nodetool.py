@@ -8,10 +8,15 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 
-from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
-from kvctl.cassandra.local.jvm import FAST_START, Jvm
-from kvctl.cassandra.local.processes import NODETOOL, java_tags, node_processes, reject_elsewhere
 from kvctl.errors import ClusterUnreachableError, KvctlError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.cluster_directory import HOST, LocalCluster
+from kvctl.extensions.cassandra.local.jvm import FAST_START, Jvm
+from kvctl.extensions.cassandra.local.processes import (
+    NODETOOL,
+    java_tags,
+    node_processes,
+    reject_elsewhere,
+)
 from kvctl.paths import write_private_file
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.text.escaping import escape_unprintable

@@ -26,14 +26,14 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.cassandra.local.cluster_directory import (
+from kvctl.engine.link_selectors import LinkSelector
+from kvctl.extensions.cassandra.local.cluster_directory import (
     HOST,
     CassandraDirectory,
     read_document,
     write_document,
 )
-from kvctl.cassandra.local.cql_relay import CqlRelay
-from kvctl.engine.link_selectors import LinkSelector
+from kvctl.extensions.cassandra.local.cql_relay import CqlRelay
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.runtime.faults.link_faults import Claim
 from kvctl_node.runtime.faults.shared_counts import SharedCounts

@@ -6,16 +6,16 @@ import socket
 import time
 from collections.abc import Collection, Mapping
 
-from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_log import (
+from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.cluster_directory import HOST, LocalCluster
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.node_log import (
     current_run,
     failure_lines,
     is_serving,
     larger_heap_command,
 )
-from kvctl.cassandra.local.processes import active_nodes
-from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.processes import active_nodes
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
 

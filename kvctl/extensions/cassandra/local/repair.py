@@ -13,20 +13,20 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import combinations
 
-from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
-from kvctl.cassandra.local.keyspace import serving_nodes
-from kvctl.cassandra.local.node_log import current_run
-from kvctl.cassandra.local.nodetool import Deadline, require_running, run_nodetool
-from kvctl.cassandra.local.processes import node_processes
-from kvctl.cassandra.local.replication import (
+from kvctl.engine.node_selectors import DC_PREFIX, select_nodes
+from kvctl.engine.reports import Rows
+from kvctl.errors import KvctlError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.cluster_directory import HOST, LocalCluster
+from kvctl.extensions.cassandra.local.keyspace import serving_nodes
+from kvctl.extensions.cassandra.local.node_log import current_run
+from kvctl.extensions.cassandra.local.nodetool import Deadline, require_running, run_nodetool
+from kvctl.extensions.cassandra.local.processes import node_processes
+from kvctl.extensions.cassandra.local.replication import (
     Keyspace,
     range_replicas,
     record_repair,
     user_keyspaces,
 )
-from kvctl.engine.node_selectors import DC_PREFIX, select_nodes
-from kvctl.engine.reports import Rows
-from kvctl.errors import KvctlError, WaitTimeoutError
 from kvctl.processes.discovery import running_nodes
 from kvctl.schemas.replication import RangeComparison
 from kvctl_node.config.data_centers import unknown_dc_error

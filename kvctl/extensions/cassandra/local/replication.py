@@ -14,11 +14,21 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.cassandra.local.cluster_directory import JoinMode, LocalCluster, lock_cluster
-from kvctl.cassandra.local.keyspace import KEYSPACE, Schema, read_schema, system_keyspaces
-from kvctl.cassandra.local.node_log import LoggedKeyspace, logged_keyspaces
-from kvctl.cassandra.local.tokens import ANY_DC, Replication, configured_replication, replica_sets
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.cassandra.local.cluster_directory import JoinMode, LocalCluster, lock_cluster
+from kvctl.extensions.cassandra.local.keyspace import (
+    KEYSPACE,
+    Schema,
+    read_schema,
+    system_keyspaces,
+)
+from kvctl.extensions.cassandra.local.node_log import LoggedKeyspace, logged_keyspaces
+from kvctl.extensions.cassandra.local.tokens import (
+    ANY_DC,
+    Replication,
+    configured_replication,
+    replica_sets,
+)
 
 
 class Keyspace(NamedTuple):

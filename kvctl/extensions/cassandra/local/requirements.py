@@ -11,9 +11,9 @@ from pathlib import Path
 
 import psutil
 
-from kvctl.cassandra.local.install import DEFAULT_VERSION
-from kvctl.cassandra.local.settings import INITIAL_HEAP_MB, Settings, chosen_heap_mb
 from kvctl.errors import NodeStartError
+from kvctl.extensions.cassandra.local.install import DEFAULT_VERSION
+from kvctl.extensions.cassandra.local.settings import INITIAL_HEAP_MB, Settings, chosen_heap_mb
 from kvctl.text.install_hints import extra_hint
 from kvctl.text.plural import pluralize
 

@@ -18,9 +18,9 @@ from collections.abc import Sequence
 from itertools import dropwhile
 from typing import Any
 
-from kvctl.cassandra.local.cluster_directory import AppliedSchema, LocalCluster
-from kvctl.cassandra.local.cql_file import Statement
-from kvctl.cassandra.local.keyspace import (
+from kvctl.extensions.cassandra.local.cluster_directory import AppliedSchema, LocalCluster
+from kvctl.extensions.cassandra.local.cql_file import Statement
+from kvctl.extensions.cassandra.local.keyspace import (
     DEFAULT_LOGIN,
     KEYSPACE,
     OWN_ROLE,
@@ -77,7 +77,7 @@ def restore_schema(cluster: LocalCluster, statements: Sequence[Statement]) -> No
 
     All nodes must be up, and the caller holds the lock. Raises `StoreError`.
     """
-    from kvctl.stores.cassandra.connection import apply_schema
+    from kvctl.extensions.targets.cassandra.connection import apply_schema
 
     applied = cluster.state.schema or AppliedSchema()
     with cql_session(cluster) as session:
@@ -142,7 +142,7 @@ def _apply(
 
 def _run(session: Any, statements: Sequence[Statement], completed: list[Statement]) -> None:
     """Run statements in the `kvctl` keyspace, and append each one to `completed`."""
-    from kvctl.stores.cassandra.connection import apply_schema
+    from kvctl.extensions.targets.cassandra.connection import apply_schema
 
     apply_schema(session, [f"USE {KEYSPACE}"])
     for statement in statements:
@@ -160,7 +160,7 @@ def _execute(session: Any, text: str) -> None:
     from cassandra.protocol import RequestValidationException, SyntaxException
     from cassandra.query import SimpleStatement
 
-    from kvctl.stores.cassandra.connection import SCHEMA_TIMEOUT_S, wait_for_result
+    from kvctl.extensions.targets.cassandra.connection import SCHEMA_TIMEOUT_S, wait_for_result
 
     rejections = (AlreadyExists, RequestValidationException, SyntaxException, Unauthorized)
     for level in (ConsistencyLevel.ALL, ConsistencyLevel.QUORUM, ConsistencyLevel.ONE):
@@ -199,7 +199,7 @@ def _describe(session: Any) -> Objects:
     """Return the objects outside Cassandra's own keyspaces, and the roles that users created."""
     from cassandra.metadata import protect_value
 
-    from kvctl.stores.cassandra.connection import wait_for_result
+    from kvctl.extensions.targets.cassandra.connection import wait_for_result
 
     def rows(query: str) -> list[Any]:
         return list(wait_for_result(session.execute_async(query), writes=False))

@@ -14,12 +14,12 @@ import zipfile
 from contextlib import suppress
 from pathlib import Path
 
-from kvctl.cassandra.local.cluster_directory import HOST
-from kvctl.cassandra.local.install import server_jar
-from kvctl.cassandra.local.jvm import Jvm
-from kvctl.cassandra.local.node_config import seed_provider, write_server_files
-from kvctl.cassandra.local.settings import Settings
 from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.cluster_directory import HOST
+from kvctl.extensions.cassandra.local.install import server_jar
+from kvctl.extensions.cassandra.local.jvm import Jvm
+from kvctl.extensions.cassandra.local.node_config import seed_provider, write_server_files
+from kvctl.extensions.cassandra.local.settings import Settings
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError

@@ -4,17 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from kvctl.cassandra.availability import unavailable_keyspaces
-from kvctl.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
-from kvctl.cassandra.local.keyspace import KEYSPACE
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_log import cause_of_death, is_serving
-from kvctl.cassandra.local.processes import PROXY, node_processes, nodes_elsewhere, with_role
-from kvctl.cassandra.local.replication import known_keyspaces
-from kvctl.cassandra.local.timer_failures import timer_failures
-from kvctl.cassandra.local.tokens import configured_replication, replica_sets, shares
-from kvctl.cassandra.names import find_name
-from kvctl.cassandra.token_ring import KeyspacePlacement
 from kvctl.engine.reports import (
     DEAD,
     JOINING,
@@ -25,6 +14,22 @@ from kvctl.engine.reports import (
     NodeStatus,
     build_node_status,
 )
+from kvctl.extensions.cassandra.availability import unavailable_keyspaces
+from kvctl.extensions.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
+from kvctl.extensions.cassandra.local.keyspace import KEYSPACE
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.node_log import cause_of_death, is_serving
+from kvctl.extensions.cassandra.local.processes import (
+    PROXY,
+    node_processes,
+    nodes_elsewhere,
+    with_role,
+)
+from kvctl.extensions.cassandra.local.replication import known_keyspaces
+from kvctl.extensions.cassandra.local.timer_failures import timer_failures
+from kvctl.extensions.cassandra.local.tokens import configured_replication, replica_sets, shares
+from kvctl.extensions.cassandra.names import find_name
+from kvctl.extensions.cassandra.token_ring import KeyspacePlacement
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.presence import ELSEWHERE
 from kvctl_node.config import NodeSpec, QuorumConfig

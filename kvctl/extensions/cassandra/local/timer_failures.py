@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.cassandra.local.cluster_directory import LocalCluster
-from kvctl.cassandra.local.node_log import current_run
-from kvctl.cassandra.local.processes import TIMER, node_processes, with_role
+from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
+from kvctl.extensions.cassandra.local.node_log import current_run
+from kvctl.extensions.cassandra.local.processes import TIMER, node_processes, with_role
 from kvctl.paths.process_info import process_arguments
 from kvctl.processes.discovery import ProcessState, process_state
 from kvctl.processes.supervisor import RESUME, START

@@ -10,7 +10,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from kvctl.cassandra.local.cluster_directory import DEFAULT_DC
+from kvctl.extensions.cassandra.local.cluster_directory import DEFAULT_DC
 from kvctl_node.config import ClusterConfig, NodeSpec
 
 TOKENS_PER_NODE = 4

@@ -10,8 +10,15 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.cassandra.local import nodes
-from kvctl.cassandra.local.cluster_directory import (
+from kvctl.engine.caller import Caller
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.config_diff import IMMUTABLE_HINT
+from kvctl.engine.reports import UpReport
+from kvctl.engine.up_config import check_contradictions, new_config
+from kvctl.engine.up_options import UpOptions
+from kvctl.errors import ContradictionError, HomeError, NewerFormatError, NodeStartError
+from kvctl.extensions.cassandra.local import nodes
+from kvctl.extensions.cassandra.local.cluster_directory import (
     ENGINE,
     CassandraDirectory,
     JoinMode,
@@ -20,36 +27,29 @@ from kvctl.cassandra.local.cluster_directory import (
     NodeState,
     write_document,
 )
-from kvctl.cassandra.local.configure import apply_up_settings
-from kvctl.cassandra.local.cql_file import read_statements
-from kvctl.cassandra.local.install import (
+from kvctl.extensions.cassandra.local.configure import apply_up_settings
+from kvctl.extensions.cassandra.local.cql_file import read_statements
+from kvctl.extensions.cassandra.local.install import (
     DEFAULT_VERSION,
     check_version,
     default_version,
     release_of,
     series_of,
 )
-from kvctl.cassandra.local.jvm import Jvm
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.processes import (
+from kvctl.extensions.cassandra.local.jvm import Jvm
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.processes import (
     MEMBERSHIP,
     find_processes,
     node_processes,
     reject_elsewhere,
     with_role,
 )
-from kvctl.cassandra.local.requirements import check_driver, check_memory
-from kvctl.cassandra.local.schema_file import apply_file
-from kvctl.cassandra.local.settings import merge_settings
-from kvctl.cassandra.local.settings_check import check_settings
-from kvctl.cassandra.local.tokens import initial_tokens
-from kvctl.engine.caller import Caller
-from kvctl.engine.capabilities import UnsupportedError
-from kvctl.engine.config_diff import IMMUTABLE_HINT
-from kvctl.engine.reports import UpReport
-from kvctl.engine.up_config import check_contradictions, new_config
-from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ContradictionError, HomeError, NewerFormatError, NodeStartError
+from kvctl.extensions.cassandra.local.requirements import check_driver, check_memory
+from kvctl.extensions.cassandra.local.schema_file import apply_file
+from kvctl.extensions.cassandra.local.settings import merge_settings
+from kvctl.extensions.cassandra.local.settings_check import check_settings
+from kvctl.extensions.cassandra.local.tokens import initial_tokens
 from kvctl.paths import clear_deletion, make_private_directory, record_deletion, write_private_file
 from kvctl.processes.discovery import kill_processes
 from kvctl.processes.foreground_marker import create_marker, remove_marker

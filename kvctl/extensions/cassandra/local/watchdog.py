@@ -1,6 +1,6 @@
 """Kills the processes of a startup whose command was killed. See `processes.launching`.
 
-    python -m kvctl.cassandra.local.watchdog IDENTITY...
+    python -m kvctl.extensions.cassandra.local.watchdog IDENTITY...
 
 Each argument is a `ProcessIdentity` in JSON. A process that does not match its identity is left
 alone, because its pid may have been reused.

@@ -15,10 +15,10 @@ from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
 
-from kvctl.check.checkers.supersession import Subhistory
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.operation import Operation, describe_key_and_time
-from kvctl.check.verdict import Finding
+from kvctl.extensions.check.checkers.supersession import Subhistory
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.operation import Operation, describe_key_and_time
+from kvctl.extensions.check.verdict import Finding
 
 
 class RunningSum:

@@ -31,12 +31,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from kvctl.check.checkers.supersession import Subhistory
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models.base import IMPOSSIBLE, Model
-from kvctl.check.shrink import minimize
-from kvctl.check.verdict import Finding
+from kvctl.extensions.check.checkers.supersession import Subhistory
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.models.base import IMPOSSIBLE, Model
+from kvctl.extensions.check.shrink import minimize
+from kvctl.extensions.check.verdict import Finding
 
 STATES_MAX = 1_000_000
 """The default limit on configurations across all keys, which bounds memory and time."""

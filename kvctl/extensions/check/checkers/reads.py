@@ -15,17 +15,17 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 
-from kvctl.check.checkers.supersession import Subhistory
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.history import History
-from kvctl.check.history.operation import (
+from kvctl.extensions.check.checkers.supersession import Subhistory
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.operation import (
     Operation,
     Outcome,
     describe_key_and_time,
     format_value,
     parse_fault_note,
 )
-from kvctl.check.verdict import Finding
+from kvctl.extensions.check.verdict import Finding
 
 _NOUNS = {"add": "addition", "remove": "removal", "cas": "compare-and-set"}
 """Operations whose name is not a noun."""

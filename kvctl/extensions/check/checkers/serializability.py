@@ -24,12 +24,12 @@ from collections.abc import Mapping, Sequence, Set
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
-from kvctl.check.checkers.supersession import Subhistory
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.history import History
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models.collection import AppendList
-from kvctl.check.verdict import Finding
+from kvctl.extensions.check.checkers.supersession import Subhistory
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.models.collection import AppendList
+from kvctl.extensions.check.verdict import Finding
 
 Graph = Mapping[int, set[int]]
 """A dependency graph that maps each transaction to the transactions that must follow it."""

@@ -24,8 +24,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models.base import ElementChange, Model
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.models.base import ElementChange, Model
 
 
 class Coverage(NamedTuple):

@@ -15,7 +15,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from kvctl.check.history.operation import freeze_value
+from kvctl.extensions.check.history.operation import freeze_value
 
 _TOKEN = re.compile(
     r"""[\s,]+ | ;[^\n]* | (?P<string>"(?:[^"\\]|\\.)*") | (?P<open>\#\{|[\[({]) | (?P<close>[\])}])

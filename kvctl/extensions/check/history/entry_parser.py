@@ -12,10 +12,10 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict, replace
 
-from kvctl.check.history.formats import FORMAT_HINT, read_entries
-from kvctl.check.history.jepsen import TransactionStep, is_transaction, parse_steps
-from kvctl.check.history.operation import NEMESIS, parse_line
-from kvctl.check.history.validation import HistoryError, Problem, type_problem
+from kvctl.extensions.check.history.formats import FORMAT_HINT, read_entries
+from kvctl.extensions.check.history.jepsen import TransactionStep, is_transaction, parse_steps
+from kvctl.extensions.check.history.operation import NEMESIS, parse_line
+from kvctl.extensions.check.history.validation import HistoryError, Problem, type_problem
 from kvctl.schemas.history import HistoryLine, LineType
 
 _REQUIRED = ("process", "type", "f")

@@ -12,8 +12,8 @@ from typing import IO, Any
 
 import msgspec
 
-from kvctl.check.history.edn import EdnError, read_edn_entries
-from kvctl.check.history.validation import HistoryError, Problem
+from kvctl.extensions.check.history.edn import EdnError, read_edn_entries
+from kvctl.extensions.check.history.validation import HistoryError, Problem
 from kvctl.schemas.history import HistoryLine
 from kvctl.text.json_stream import split_json_stream
 from kvctl.text.memory_guard import MemoryGuard

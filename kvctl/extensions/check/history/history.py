@@ -8,9 +8,9 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.check.history.entry_parser import read_lines
-from kvctl.check.history.formats import read_content
-from kvctl.check.history.operation import (
+from kvctl.extensions.check.history.entry_parser import read_lines
+from kvctl.extensions.check.history.formats import read_content
+from kvctl.extensions.check.history.operation import (
     NEMESIS,
     Fault,
     Operation,
@@ -18,7 +18,12 @@ from kvctl.check.history.operation import (
     freeze_value,
     parse_fault_note,
 )
-from kvctl.check.history.validation import HistoryError, NumberedInvocation, Problem, find_problem
+from kvctl.extensions.check.history.validation import (
+    HistoryError,
+    NumberedInvocation,
+    Problem,
+    find_problem,
+)
 from kvctl.schemas.history import HistoryLine, LineType
 
 

@@ -31,8 +31,8 @@ from typing import Any
 
 import msgspec
 
-from kvctl.check.history.edn import Keyword, write_edn
-from kvctl.check.history.operation import NEMESIS
+from kvctl.extensions.check.history.edn import Keyword, write_edn
+from kvctl.extensions.check.history.operation import NEMESIS
 from kvctl.schemas.history import HistoryLine, LineType
 
 _TO_ELLE = {"read": "r", "write": "w", "append": "append"}

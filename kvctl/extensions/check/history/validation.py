@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.check.history.operation import NEMESIS, parse_fault_note
 from kvctl.errors import ExitCode, KvctlError
+from kvctl.extensions.check.history.operation import NEMESIS, parse_fault_note
 from kvctl.schemas.history import HistoryLine, LineType
 from kvctl.text.problem_summary import ProblemSummary
 

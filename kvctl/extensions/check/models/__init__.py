@@ -8,9 +8,15 @@
 
 from __future__ import annotations
 
-from kvctl.check.models.base import Model
-from kvctl.check.models.collection import AppendList, Cart, Collection, Counter, ObservedRemoveSet
-from kvctl.check.models.register import Register
+from kvctl.extensions.check.models.base import Model
+from kvctl.extensions.check.models.collection import (
+    AppendList,
+    Cart,
+    Collection,
+    Counter,
+    ObservedRemoveSet,
+)
+from kvctl.extensions.check.models.register import Register
 
 MODELS: dict[str, Model] = {
     model.name: model

@@ -7,7 +7,8 @@ As elements: a change adds at most one element and supersedes others, and a read
 write to a register supersedes the values that its writer had seen, or all current values. An
 addition to a set supersedes nothing. This is enough to determine what a read must account for,
 regardless of the order in which replicas received the changes (see
-`kvctl.check.checkers.supersession`). Elements must be unique, so workloads write each value once.
+`kvctl.extensions.check.checkers.supersession`). Elements must be unique, so workloads write each
+value once.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from kvctl.check.history.operation import Operation, Outcome, format_value
+from kvctl.extensions.check.history.operation import Operation, Outcome, format_value
 
 
 class Impossible:

@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import Any
 
-from kvctl.check.history.operation import Operation
-from kvctl.check.models.base import IMPOSSIBLE, ElementChange, Impossible, Model
+from kvctl.extensions.check.history.operation import Operation
+from kvctl.extensions.check.models.base import IMPOSSIBLE, ElementChange, Impossible, Model
 
 _EMPTY: frozenset[Hashable] = frozenset()
 

@@ -8,8 +8,8 @@ from collections.abc import Hashable, Sequence, Set
 from itertools import pairwise
 from typing import Any
 
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models.base import IMPOSSIBLE, ElementChange, Impossible, Model
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.models.base import IMPOSSIBLE, ElementChange, Impossible, Model
 
 # ------------------------------------------------------------------ value zones
 #

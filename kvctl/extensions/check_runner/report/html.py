@@ -7,17 +7,17 @@ from importlib import resources
 
 from jinja2 import Environment, StrictUndefined
 
-from kvctl.check.guarantees import GUARANTEES
-from kvctl.check.history.history import History
-from kvctl.check.verdict import (
+from kvctl.extensions.check.guarantees import GUARANTEES
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.verdict import (
     Verdict,
     coverage_warnings,
     result_labels,
     tolerated_note,
     unknown_reasons,
 )
-from kvctl.harness.report.plots import plot_run
-from kvctl.harness.report.violation_timeline import draw_violation
+from kvctl.extensions.check_runner.report.plots import plot_run
+from kvctl.extensions.check_runner.report.violation_timeline import draw_violation
 
 TIMELINES_MAX = 12
 
@@ -27,7 +27,9 @@ def render_report(
 ) -> str:
     """Return the HTML report. `title` describes the run, and `commands` reproduce it."""
     template = (
-        resources.files("kvctl.harness.report").joinpath("report.html.jinja").read_text("utf-8")
+        resources.files("kvctl.extensions.check_runner.report")
+        .joinpath("report.html.jinja")
+        .read_text("utf-8")
     )
     environment = Environment(autoescape=True, undefined=StrictUndefined, trim_blocks=True)
     violations = [violation for finding in verdict.findings for violation in finding.violations]

@@ -14,8 +14,8 @@ from matplotlib import rc_context
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from kvctl.check.history.history import History
-from kvctl.check.history.operation import Fault, Operation, Outcome
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.operation import Fault, Operation, Outcome
 
 NS_PER_S = 1e9
 COLORS = {"ok": "#2a7f62", "fail": "#c9a227", "info": "#b3392f"}

@@ -20,10 +20,16 @@ from matplotlib import rc_context
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from kvctl.check.history.history import History
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.verdict import Violation
-from kvctl.harness.report.plots import COLORS, NS_PER_S, draw_faults, hide_frame, render_svg
+from kvctl.extensions.check.history.history import History
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.verdict import Violation
+from kvctl.extensions.check_runner.report.plots import (
+    COLORS,
+    NS_PER_S,
+    draw_faults,
+    hide_frame,
+    render_svg,
+)
 from kvctl.text.node_names import natural_order
 
 OTHERS_MAX = 12

@@ -9,5 +9,6 @@ The path of a `PUT /kv/{key}` request:
    `preconditions` handles `If-Match` and `If-None-Match`.
 4. `routes` calls the client, and `responses` turns the result or error into a response.
 
-`openapi` describes the API. Only `settings` can be imported without aiohttp, which is optional.
+`openapi` describes the API. The settings are in `kvctl.gateway.http_settings`, which does not need
+aiohttp, an optional dependency.
 """

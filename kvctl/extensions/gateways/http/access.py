@@ -17,7 +17,7 @@ from typing import Final
 
 from aiohttp import web
 
-from kvctl.gateway.http.responses import HttpError
+from kvctl.extensions.gateways.http.responses import HttpError
 
 _LOOPBACK_HOST: Final = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:[0-9]{1,5})?", re.IGNORECASE)
 """Any port is accepted, so that requests can arrive through an SSH tunnel."""

@@ -18,7 +18,7 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http import HttpProcessingError
 
 from kvctl.client.request import ScanCursor
-from kvctl.gateway.http.responses import CONTEXT_HEADER, HttpError
+from kvctl.extensions.gateways.http.responses import CONTEXT_HEADER, HttpError
 from kvctl.schemas.http import SetUpdateRequest
 from kvctl_node.causality.crdt import parse_integer
 from kvctl_node.config import ClusterConfig

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
-from kvctl.gateway.http import inputs
-from kvctl.gateway.http.responses import (
+from kvctl.extensions.gateways.http import inputs
+from kvctl.extensions.gateways.http.responses import (
     CONTEXT_HEADER,
     JSON_TYPE,
     STALE_HEADER,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from kvctl.gateway.http.responses import error_response
+from kvctl.extensions.gateways.http.responses import error_response
 from kvctl_node.errors import OverloadedError
 from kvctl_node.runtime.fd_limits import has_spare_fds
 

@@ -18,16 +18,16 @@ from kvctl.client.client import name_stale_option
 from kvctl.client.request import Page, ScanCursor
 from kvctl.client.results import KeyOnlyResult, PutResult
 from kvctl.errors import ClusterUnreachableError, ExitCode
-from kvctl.gateway.http import inputs
-from kvctl.gateway.http.access import check_token, reject_web_pages
-from kvctl.gateway.http.openapi import describe_api
-from kvctl.gateway.http.preconditions import (
+from kvctl.extensions.gateways.http import inputs
+from kvctl.extensions.gateways.http.access import check_token, reject_web_pages
+from kvctl.extensions.gateways.http.openapi import describe_api
+from kvctl.extensions.gateways.http.preconditions import (
     CONDITIONAL_HEADERS,
     Preconditions,
     precondition_error,
     reject_headers,
 )
-from kvctl.gateway.http.responses import (
+from kvctl.extensions.gateways.http.responses import (
     CONTEXT_HEADER,
     STALE_HEADER,
     TYPE_HEADER,

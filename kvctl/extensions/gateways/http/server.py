@@ -19,11 +19,11 @@ from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
 
 from kvctl.errors import ClusterNotFoundError, ExitCode, exit_code_of
-from kvctl.gateway.error_log import ErrorLog
+from kvctl.extensions.gateways.error_log import ErrorLog
+from kvctl.extensions.gateways.http.overflow import OVERFLOW_MESSAGE, RejectedConnection
+from kvctl.extensions.gateways.http.responses import HttpError, error_response
+from kvctl.extensions.gateways.http.routes import MANAGEMENT_PATHS, HttpApi, PagingClient
 from kvctl.gateway.gateway_types import HTTP
-from kvctl.gateway.http.overflow import OVERFLOW_MESSAGE, RejectedConnection
-from kvctl.gateway.http.responses import HttpError, error_response
-from kvctl.gateway.http.routes import MANAGEMENT_PATHS, HttpApi, PagingClient
 from kvctl.gateway.settings import BACKLOG, listen
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.gateway_files import POLL_INTERVAL_S, PlanFollower

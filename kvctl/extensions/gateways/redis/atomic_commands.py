@@ -12,18 +12,27 @@ from decimal import Context, Decimal
 from functools import partial
 from typing import Final
 
-from kvctl.gateway.redis.command_context import BlockCommand, KeyContext
-from kvctl.gateway.redis.expiry_commands import StringOptions, expiring, parse_string_options
-from kvctl.gateway.redis.key_scheduler import Procedure
-from kvctl.gateway.redis.read_modify_write import ABSENT, Entry, entry_of, read_modify_write
-from kvctl.gateway.redis.resp_encoder import (
+from kvctl.extensions.gateways.redis.command_context import BlockCommand, KeyContext
+from kvctl.extensions.gateways.redis.expiry_commands import (
+    StringOptions,
+    expiring,
+    parse_string_options,
+)
+from kvctl.extensions.gateways.redis.key_scheduler import Procedure
+from kvctl.extensions.gateways.redis.read_modify_write import (
+    ABSENT,
+    Entry,
+    entry_of,
+    read_modify_write,
+)
+from kvctl.extensions.gateways.redis.resp_encoder import (
     STATUS_OK,
     UnsupportedError,
     Value,
     not_linearizable_error,
 )
-from kvctl.gateway.redis.resp_parser import parse_int
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.resp_parser import parse_int
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError
 
 Modify = Callable[[Entry], tuple[Entry | None, Value]]

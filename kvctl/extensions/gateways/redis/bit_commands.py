@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.gateway.redis.atomic_commands import update_atomically
-from kvctl.gateway.redis.command_context import BlockCommand, KeyContext
-from kvctl.gateway.redis.key_batch import KeyState
-from kvctl.gateway.redis.read_modify_write import Entry, string_of
-from kvctl.gateway.redis.resp_encoder import Value
-from kvctl.gateway.redis.resp_parser import parse_int
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.atomic_commands import update_atomically
+from kvctl.extensions.gateways.redis.command_context import BlockCommand, KeyContext
+from kvctl.extensions.gateways.redis.key_batch import KeyState
+from kvctl.extensions.gateways.redis.read_modify_write import Entry, string_of
+from kvctl.extensions.gateways.redis.resp_encoder import Value
+from kvctl.extensions.gateways.redis.resp_parser import parse_int
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl_node.causality.crdt import parse_integer
 from kvctl_node.errors import InvalidRequestError
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.gateway.redis.read_modify_write import Entry
-from kvctl.gateway.redis.resp_encoder import error
+from kvctl.extensions.gateways.redis.read_modify_write import Entry
+from kvctl.extensions.gateways.redis.resp_encoder import error
 
 
 class BlockAbortedError(Exception):

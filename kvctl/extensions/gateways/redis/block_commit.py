@@ -18,13 +18,18 @@ from collections import deque
 from functools import partial
 from typing import Final
 
-from kvctl.gateway.redis.block import Attempt, AttemptResult, Block
-from kvctl.gateway.redis.command_context import GatewayContext
-from kvctl.gateway.redis.key_batch import KeyState, LocalResult, OnDone
-from kvctl.gateway.redis.key_scheduler import Procedure
-from kvctl.gateway.redis.read_modify_write import ABSENT, Entry, entry_of, read_modify_write
-from kvctl.gateway.redis.session import ReplySlot, Watch
-from kvctl.gateway.redis.snapshot import run_attempt
+from kvctl.extensions.gateways.redis.block import Attempt, AttemptResult, Block
+from kvctl.extensions.gateways.redis.command_context import GatewayContext
+from kvctl.extensions.gateways.redis.key_batch import KeyState, LocalResult, OnDone
+from kvctl.extensions.gateways.redis.key_scheduler import Procedure
+from kvctl.extensions.gateways.redis.read_modify_write import (
+    ABSENT,
+    Entry,
+    entry_of,
+    read_modify_write,
+)
+from kvctl.extensions.gateways.redis.session import ReplySlot, Watch
+from kvctl.extensions.gateways.redis.snapshot import run_attempt
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 ROUND_S: Final = 0.1

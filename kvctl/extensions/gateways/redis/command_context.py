@@ -17,14 +17,14 @@ from typing import Final
 from kvctl.client.batch import Batch
 from kvctl.client.clock import monotonic
 from kvctl.client.request import Pending, ScanCursor
-from kvctl.gateway.redis.block import Block
-from kvctl.gateway.redis.key_batch import KeyBatch, KeyState
-from kvctl.gateway.redis.key_counter import KeyCounter
-from kvctl.gateway.redis.key_scheduler import KeyScheduler, ReadOutcome
-from kvctl.gateway.redis.lua_interpreter import LuaInterpreter
-from kvctl.gateway.redis.resp_encoder import Value
-from kvctl.gateway.redis.script_worker import ScriptWorker
-from kvctl.gateway.redis.session import RedisSession, ReplySlot, Watch
+from kvctl.extensions.gateways.redis.block import Block
+from kvctl.extensions.gateways.redis.key_batch import KeyBatch, KeyState
+from kvctl.extensions.gateways.redis.key_counter import KeyCounter
+from kvctl.extensions.gateways.redis.key_scheduler import KeyScheduler, ReadOutcome
+from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter
+from kvctl.extensions.gateways.redis.resp_encoder import Value
+from kvctl.extensions.gateways.redis.script_worker import ScriptWorker
+from kvctl.extensions.gateways.redis.session import RedisSession, ReplySlot, Watch
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError, TooLargeError
 

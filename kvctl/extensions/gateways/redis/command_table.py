@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from kvctl.gateway.redis.atomic_commands import ATOMIC_COMMANDS
-from kvctl.gateway.redis.bit_commands import BIT_COMMANDS
-from kvctl.gateway.redis.command_context import RedisCommand
-from kvctl.gateway.redis.connection_commands import CONNECTION_COMMANDS
-from kvctl.gateway.redis.data_type_commands import DATA_TYPE_COMMANDS
-from kvctl.gateway.redis.expiry_commands import EXPIRY_COMMANDS
-from kvctl.gateway.redis.info_command import INFO_COMMANDS
-from kvctl.gateway.redis.key_commands import KEY_COMMANDS, SIBLING_COMMANDS
-from kvctl.gateway.redis.multi_key_commands import MULTI_KEY_COMMANDS
-from kvctl.gateway.redis.scan_commands import SCAN_COMMANDS
+from kvctl.extensions.gateways.redis.atomic_commands import ATOMIC_COMMANDS
+from kvctl.extensions.gateways.redis.bit_commands import BIT_COMMANDS
+from kvctl.extensions.gateways.redis.command_context import RedisCommand
+from kvctl.extensions.gateways.redis.connection_commands import CONNECTION_COMMANDS
+from kvctl.extensions.gateways.redis.data_type_commands import DATA_TYPE_COMMANDS
+from kvctl.extensions.gateways.redis.expiry_commands import EXPIRY_COMMANDS
+from kvctl.extensions.gateways.redis.info_command import INFO_COMMANDS
+from kvctl.extensions.gateways.redis.key_commands import KEY_COMMANDS, SIBLING_COMMANDS
+from kvctl.extensions.gateways.redis.multi_key_commands import MULTI_KEY_COMMANDS
+from kvctl.extensions.gateways.redis.scan_commands import SCAN_COMMANDS
 
 BASIC_COMMANDS: Final[dict[bytes, RedisCommand]] = {
     **CONNECTION_COMMANDS,

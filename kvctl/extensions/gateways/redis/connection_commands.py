@@ -7,16 +7,16 @@ import re
 from typing import Final
 
 from kvctl.client.clock import monotonic
-from kvctl.gateway.redis.command_context import (
+from kvctl.extensions.gateways.redis.command_context import (
     BlockCommand,
     GatewayContext,
     KeyContext,
     RedisCommand,
 )
-from kvctl.gateway.redis.resp_encoder import OK, PONG, Value
-from kvctl.gateway.redis.resp_parser import parse_int
-from kvctl.gateway.redis.scan_commands import Pattern
-from kvctl.gateway.redis.session import CONNECTIONS_MAX, RedisSession, ReplySlot
+from kvctl.extensions.gateways.redis.resp_encoder import OK, PONG, Value
+from kvctl.extensions.gateways.redis.resp_parser import parse_int
+from kvctl.extensions.gateways.redis.scan_commands import Pattern
+from kvctl.extensions.gateways.redis.session import CONNECTIONS_MAX, RedisSession, ReplySlot
 from kvctl.gateway.settings import HOST
 from kvctl_node.causality.crdt import parse_integer
 from kvctl_node.errors import InvalidRequestError

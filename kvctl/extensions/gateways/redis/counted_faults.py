@@ -11,9 +11,9 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from kvctl.gateway.redis.connection_commands import CONNECTION_COMMANDS
-from kvctl.gateway.redis.dispatch import COMMANDS
-from kvctl.gateway.redis.session import RedisSession
+from kvctl.extensions.gateways.redis.connection_commands import CONNECTION_COMMANDS
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS
+from kvctl.extensions.gateways.redis.session import RedisSession
 from kvctl.tcp_faults.faulty_socket import FaultySocket
 from kvctl.tcp_faults.streams import ClientFaults
 from kvctl_node.runtime.faults.link_faults import Disruption

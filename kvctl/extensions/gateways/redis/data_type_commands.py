@@ -10,25 +10,25 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from kvctl.gateway.redis.command_context import (
+from kvctl.extensions.gateways.redis.command_context import (
     BlockCommand,
     GatewayContext,
     KeyContext,
     RedisCommand,
 )
-from kvctl.gateway.redis.key_batch import Incremented, KeyState, OnDone
-from kvctl.gateway.redis.key_scheduler import Procedure, Step
-from kvctl.gateway.redis.read_modify_write import read_step, single_type, string_of
-from kvctl.gateway.redis.resp_encoder import (
+from kvctl.extensions.gateways.redis.key_batch import Incremented, KeyState, OnDone
+from kvctl.extensions.gateways.redis.key_scheduler import Procedure, Step
+from kvctl.extensions.gateways.redis.read_modify_write import read_step, single_type, string_of
+from kvctl.extensions.gateways.redis.resp_encoder import (
     Members,
     UnsupportedError,
     Value,
     not_linearizable_error,
     wrong_type_error,
 )
-from kvctl.gateway.redis.resp_parser import NOT_AN_INTEGER, parse_int
-from kvctl.gateway.redis.scan_commands import parse_cursor, parse_scan_options
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.resp_parser import NOT_AN_INTEGER, parse_int
+from kvctl.extensions.gateways.redis.scan_commands import parse_cursor, parse_scan_options
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl_node.causality.crdt import INTEGER_MAX
 from kvctl_node.errors import IntegerOverflowError, InvalidRequestError, StoreError, WrongTypeError
 

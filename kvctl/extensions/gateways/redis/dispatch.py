@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from kvctl.gateway.redis.atomic_commands import NO_ATOMIC_UPDATE
-from kvctl.gateway.redis.command_context import GatewayContext
-from kvctl.gateway.redis.command_table import BASIC_COMMANDS
-from kvctl.gateway.redis.connection_commands import NO_AUTH_COMMANDS
-from kvctl.gateway.redis.resp_encoder import UnsupportedError, failure, label
-from kvctl.gateway.redis.script_commands import SCRIPT_COMMANDS
-from kvctl.gateway.redis.session import RedisSession
-from kvctl.gateway.redis.transaction_commands import NEVER_QUEUED, TRANSACTION_COMMANDS, queue
+from kvctl.extensions.gateways.redis.atomic_commands import NO_ATOMIC_UPDATE
+from kvctl.extensions.gateways.redis.command_context import GatewayContext
+from kvctl.extensions.gateways.redis.command_table import BASIC_COMMANDS
+from kvctl.extensions.gateways.redis.connection_commands import NO_AUTH_COMMANDS
+from kvctl.extensions.gateways.redis.resp_encoder import UnsupportedError, failure, label
+from kvctl.extensions.gateways.redis.script_commands import SCRIPT_COMMANDS
+from kvctl.extensions.gateways.redis.session import RedisSession
+from kvctl.extensions.gateways.redis.transaction_commands import (
+    NEVER_QUEUED,
+    TRANSACTION_COMMANDS,
+    queue,
+)
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 COMMANDS: Final = {**TRANSACTION_COMMANDS, **SCRIPT_COMMANDS, **BASIC_COMMANDS}

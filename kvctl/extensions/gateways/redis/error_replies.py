@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from kvctl.gateway.error_log import ErrorLog
-from kvctl.gateway.redis.dispatch import COMMANDS
-from kvctl.gateway.redis.resp_encoder import NO_SCRIPT, UnsupportedReply, label
+from kvctl.extensions.gateways.error_log import ErrorLog
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS
+from kvctl.extensions.gateways.redis.resp_encoder import NO_SCRIPT, UnsupportedReply, label
 
 _KEYS_MAX: Final = 3
 _SCRIPT_COMMANDS: Final = (b"EVAL", b"EVALSHA", b"SCRIPT")

@@ -14,18 +14,18 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from kvctl.gateway.redis.command_context import BlockCommand, KeyContext
-from kvctl.gateway.redis.key_batch import KeyState
-from kvctl.gateway.redis.read_modify_write import (
+from kvctl.extensions.gateways.redis.command_context import BlockCommand, KeyContext
+from kvctl.extensions.gateways.redis.key_batch import KeyState
+from kvctl.extensions.gateways.redis.read_modify_write import (
     ABSENT,
     Entry,
     expiry_of,
     read_modify_write,
     single_type,
 )
-from kvctl.gateway.redis.resp_encoder import label, not_linearizable_error
-from kvctl.gateway.redis.resp_parser import parse_int
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.resp_encoder import label, not_linearizable_error
+from kvctl.extensions.gateways.redis.resp_parser import parse_int
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl_node.causality.crdt import INTEGER_MIN
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.errors import InvalidRequestError

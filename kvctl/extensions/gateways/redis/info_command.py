@@ -7,10 +7,10 @@ from functools import partial
 
 import psutil
 
-from kvctl.gateway.redis.command_context import GatewayContext, RedisCommand
-from kvctl.gateway.redis.connection_commands import REDIS_VERSION
-from kvctl.gateway.redis.key_counter import KeyCount
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.command_context import GatewayContext, RedisCommand
+from kvctl.extensions.gateways.redis.connection_commands import REDIS_VERSION
+from kvctl.extensions.gateways.redis.key_counter import KeyCount
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl_node import __version__
 
 

@@ -6,20 +6,25 @@ from collections.abc import Callable
 from functools import partial
 
 from kvctl.client.results import GetResult, Version
-from kvctl.gateway.redis.atomic_commands import set_atomically
-from kvctl.gateway.redis.command_context import (
+from kvctl.extensions.gateways.redis.atomic_commands import set_atomically
+from kvctl.extensions.gateways.redis.command_context import (
     BlockCommand,
     GatewayContext,
     KeyContext,
     RedisCommand,
 )
-from kvctl.gateway.redis.expiry_commands import parse_string_options
-from kvctl.gateway.redis.key_batch import KeyState
-from kvctl.gateway.redis.key_scheduler import Procedure, Step
-from kvctl.gateway.redis.read_modify_write import Entry, read_step, string_of, write_step
-from kvctl.gateway.redis.resp_encoder import OK, STATUS_OK, Members, Status, Value
-from kvctl.gateway.redis.resp_parser import parse_int, parse_uint
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.expiry_commands import parse_string_options
+from kvctl.extensions.gateways.redis.key_batch import KeyState
+from kvctl.extensions.gateways.redis.key_scheduler import Procedure, Step
+from kvctl.extensions.gateways.redis.read_modify_write import (
+    Entry,
+    read_step,
+    string_of,
+    write_step,
+)
+from kvctl.extensions.gateways.redis.resp_encoder import OK, STATUS_OK, Members, Status, Value
+from kvctl.extensions.gateways.redis.resp_parser import parse_int, parse_uint
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl.text.dots import format_dot
 
 # ------------------------------------------------------------------ sibling commands

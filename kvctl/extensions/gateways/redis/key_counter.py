@@ -15,7 +15,7 @@ from typing import Final
 
 from kvctl.client.request import Page, Pending, ScanCursor
 from kvctl.client.results import GetResult
-from kvctl.gateway.redis.read_modify_write import expiry_of
+from kvctl.extensions.gateways.redis.read_modify_write import expiry_of
 
 WAIT_S: Final = 0.25
 """The time from the start of a scan after which a plain INFO stops waiting for it."""

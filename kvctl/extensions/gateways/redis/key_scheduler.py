@@ -31,8 +31,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from kvctl.client.request import ATTEMPT_MIN_S
-from kvctl.gateway.redis.key_batch import Completed, KeyBatch, KeyState
-from kvctl.gateway.redis.pacer import Pacer
+from kvctl.extensions.gateways.redis.key_batch import Completed, KeyBatch, KeyState
+from kvctl.extensions.gateways.redis.pacer import Pacer
 from kvctl_node.errors import StoreError, UnavailableError
 
 ReadOutcome = KeyState | StoreError

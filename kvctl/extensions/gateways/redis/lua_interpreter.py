@@ -16,7 +16,7 @@ from hashlib import sha1
 from importlib import import_module, resources
 from typing import Any, Final, NamedTuple
 
-from kvctl.gateway.redis.block import BlockAbortedError
+from kvctl.extensions.gateways.redis.block import BlockAbortedError
 
 _DOUBLE_DIGITS: Final = Context(prec=17)
 _RANDOM_STATE_BITS: Final = 48

@@ -11,25 +11,25 @@ from functools import partial
 from typing import Final
 
 from kvctl.errors import ConflictError
-from kvctl.gateway.redis.command_context import BlockCommand, KeyContext
-from kvctl.gateway.redis.key_batch import KeyState
-from kvctl.gateway.redis.key_scheduler import (
+from kvctl.extensions.gateways.redis.command_context import BlockCommand, KeyContext
+from kvctl.extensions.gateways.redis.key_batch import KeyState
+from kvctl.extensions.gateways.redis.key_scheduler import (
     OPERATION_TIMEOUT_S,
     Outcome,
     OutcomeCallback,
     Procedure,
     ReadOutcome,
 )
-from kvctl.gateway.redis.pacer import WINDOW_KEYS, KeyDone, MultiKeyJob
-from kvctl.gateway.redis.read_modify_write import (
+from kvctl.extensions.gateways.redis.pacer import WINDOW_KEYS, KeyDone, MultiKeyJob
+from kvctl.extensions.gateways.redis.read_modify_write import (
     ABSENT,
     Entry,
     read_modify_write,
     read_step,
     write_step,
 )
-from kvctl.gateway.redis.resp_encoder import OK, Value, conflict_error
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.resp_encoder import OK, Value, conflict_error
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl_node.errors import IndeterminateError, StoreError, TooLargeError, WrongTypeError
 
 LATER_KEY_TIMEOUT_S: Final = 6.0

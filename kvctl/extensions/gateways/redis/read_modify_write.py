@@ -14,9 +14,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from kvctl.gateway.redis.key_batch import KeyBatch, KeyState
-from kvctl.gateway.redis.key_scheduler import Procedure, Step
-from kvctl.gateway.redis.resp_encoder import conflict_error, wrong_type_error
+from kvctl.extensions.gateways.redis.key_batch import KeyBatch, KeyState
+from kvctl.extensions.gateways.redis.key_scheduler import Procedure, Step
+from kvctl.extensions.gateways.redis.resp_encoder import conflict_error, wrong_type_error
 from kvctl_node.errors import ConditionFailedError
 
 T = TypeVar("T")

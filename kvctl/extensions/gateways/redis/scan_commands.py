@@ -19,14 +19,18 @@ from typing import Final, NamedTuple
 
 from kvctl.client.request import Page, Pending, ScanCursor
 from kvctl.client.results import GetResult
-from kvctl.gateway.redis.command_context import PAGE_KEYS, GatewayContext, RedisCommand
-from kvctl.gateway.redis.key_commands import redis_type
-from kvctl.gateway.redis.key_scheduler import OutcomeCallback, Procedure
-from kvctl.gateway.redis.multi_key_commands import LATER_KEY_TIMEOUT_S, combine_failures, run_keys
-from kvctl.gateway.redis.read_modify_write import ABSENT, write_step
-from kvctl.gateway.redis.resp_encoder import OK, Value
-from kvctl.gateway.redis.resp_parser import parse_int, parse_uint
-from kvctl.gateway.redis.session import ReplySlot
+from kvctl.extensions.gateways.redis.command_context import PAGE_KEYS, GatewayContext, RedisCommand
+from kvctl.extensions.gateways.redis.key_commands import redis_type
+from kvctl.extensions.gateways.redis.key_scheduler import OutcomeCallback, Procedure
+from kvctl.extensions.gateways.redis.multi_key_commands import (
+    LATER_KEY_TIMEOUT_S,
+    combine_failures,
+    run_keys,
+)
+from kvctl.extensions.gateways.redis.read_modify_write import ABSENT, write_step
+from kvctl.extensions.gateways.redis.resp_encoder import OK, Value
+from kvctl.extensions.gateways.redis.resp_parser import parse_int, parse_uint
+from kvctl.extensions.gateways.redis.session import ReplySlot
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.ring.partitioner import partition_of
 

@@ -10,13 +10,13 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from kvctl.gateway.redis.block import Block, BlockAbortedError
-from kvctl.gateway.redis.block_commit import atomicity_problem, start_block
-from kvctl.gateway.redis.command_context import GatewayContext, RedisCommand
-from kvctl.gateway.redis.lua_interpreter import digest_of
-from kvctl.gateway.redis.resp_encoder import NO_SCRIPT, OK, UnsupportedError, bulk
-from kvctl.gateway.redis.resp_parser import split_script_arguments
-from kvctl.gateway.redis.session import ReplySlot, Watch
+from kvctl.extensions.gateways.redis.block import Block, BlockAbortedError
+from kvctl.extensions.gateways.redis.block_commit import atomicity_problem, start_block
+from kvctl.extensions.gateways.redis.command_context import GatewayContext, RedisCommand
+from kvctl.extensions.gateways.redis.lua_interpreter import digest_of
+from kvctl.extensions.gateways.redis.resp_encoder import NO_SCRIPT, OK, UnsupportedError, bulk
+from kvctl.extensions.gateways.redis.resp_parser import split_script_arguments
+from kvctl.extensions.gateways.redis.session import ReplySlot, Watch
 
 SCRIPTS_MAX: Final = 500
 SCRIPT_BYTES_MAX: Final = 128 * 1024

@@ -23,10 +23,10 @@ from msgspec import msgpack
 
 from kvctl.client.clock import monotonic
 from kvctl.errors import NodeStartError
-from kvctl.gateway.redis.block import Attempt, AttemptCallback, AttemptResult, Block
-from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
-from kvctl.gateway.redis.read_modify_write import ABSENT
-from kvctl.gateway.redis.resp_encoder import PONG, error
+from kvctl.extensions.gateways.redis.block import Attempt, AttemptCallback, AttemptResult, Block
+from kvctl.extensions.gateways.redis.key_scheduler import OPERATION_TIMEOUT_S
+from kvctl.extensions.gateways.redis.read_modify_write import ABSENT
+from kvctl.extensions.gateways.redis.resp_encoder import PONG, error
 
 CPU_S_MAX: Final = 1.0
 """The CPU time for one block, after which the kernel ends the worker."""

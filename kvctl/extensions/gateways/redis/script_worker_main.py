@@ -11,10 +11,10 @@ from typing import Final
 
 from msgspec import msgpack
 
-from kvctl.gateway.redis.block import Attempt
-from kvctl.gateway.redis.lua_interpreter import LuaInterpreter
-from kvctl.gateway.redis.script_worker import CPU_S_MAX, HEADER_BYTES, frame
-from kvctl.gateway.redis.snapshot import run_attempt
+from kvctl.extensions.gateways.redis.block import Attempt
+from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter
+from kvctl.extensions.gateways.redis.script_worker import CPU_S_MAX, HEADER_BYTES, frame
+from kvctl.extensions.gateways.redis.snapshot import run_attempt
 
 PROCESS_BYTES_MAX: Final = 1024 * 1024 * 1024
 """A limit for the memory outside the Lua heap, such as copies of a command's arguments."""

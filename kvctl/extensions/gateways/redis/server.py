@@ -27,17 +27,17 @@ from kvctl.client.batch import Batch
 from kvctl.client.client import ExemptClient
 from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.error_log import ErrorLog
+from kvctl.extensions.gateways.error_log import ErrorLog
+from kvctl.extensions.gateways.redis.command_context import GatewayContext
+from kvctl.extensions.gateways.redis.counted_faults import NOT_YET, apply_counted_faults
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS, dispatch
+from kvctl.extensions.gateways.redis.error_replies import log_error_reply
+from kvctl.extensions.gateways.redis.key_scheduler import OPERATION_TIMEOUT_S
+from kvctl.extensions.gateways.redis.resp_encoder import error
+from kvctl.extensions.gateways.redis.resp_parser import FrameError
+from kvctl.extensions.gateways.redis.script_worker import ScriptWorker
+from kvctl.extensions.gateways.redis.session import CONNECTIONS_MAX, RedisSession
 from kvctl.gateway.gateway_types import REDIS
-from kvctl.gateway.redis.command_context import GatewayContext
-from kvctl.gateway.redis.counted_faults import NOT_YET, apply_counted_faults
-from kvctl.gateway.redis.dispatch import COMMANDS, dispatch
-from kvctl.gateway.redis.error_replies import log_error_reply
-from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
-from kvctl.gateway.redis.resp_encoder import error
-from kvctl.gateway.redis.resp_parser import FrameError
-from kvctl.gateway.redis.script_worker import ScriptWorker
-from kvctl.gateway.redis.session import CONNECTIONS_MAX, RedisSession
 from kvctl.gateway.settings import GatewaySettings, listen, read_settings
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.faulty_socket import FaultySocket

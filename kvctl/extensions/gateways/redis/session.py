@@ -14,8 +14,8 @@ import msgspec
 
 from kvctl.client.clock import monotonic
 from kvctl.errors import ConflictError
-from kvctl.gateway.redis.key_scheduler import Outcome, ReadOutcome
-from kvctl.gateway.redis.resp_encoder import (
+from kvctl.extensions.gateways.redis.key_scheduler import Outcome, ReadOutcome
+from kvctl.extensions.gateways.redis.resp_encoder import (
     NULL,
     NULL_ARRAY,
     OK,
@@ -27,7 +27,7 @@ from kvctl.gateway.redis.resp_encoder import (
     failure,
     wrong_type_error,
 )
-from kvctl.gateway.redis.resp_parser import RespParser
+from kvctl.extensions.gateways.redis.resp_parser import RespParser
 from kvctl_node.errors import StoreError, WrongTypeError
 
 CONNECTIONS_MAX = 10_000

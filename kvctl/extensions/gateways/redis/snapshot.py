@@ -11,17 +11,24 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, TypeVar
 
 from kvctl.client.results import DataType
-from kvctl.gateway.redis.block import Attempt, AttemptResult, Block, BlockAbortedError
-from kvctl.gateway.redis.command_context import BlockCommand, KeyContext
-from kvctl.gateway.redis.command_table import BASIC_COMMANDS
-from kvctl.gateway.redis.expiry_commands import expiring
-from kvctl.gateway.redis.key_batch import Incremented, KeyState, LocalResult, OnDone
-from kvctl.gateway.redis.key_scheduler import KeyScheduler
-from kvctl.gateway.redis.lua_interpreter import LuaInterpreter
-from kvctl.gateway.redis.read_modify_write import ABSENT, Entry
-from kvctl.gateway.redis.resp_encoder import NO_SCRIPT, OK, UnsupportedError, error, failure, label
-from kvctl.gateway.redis.resp_parser import parse_int, split_script_arguments
-from kvctl.gateway.redis.session import RedisSession
+from kvctl.extensions.gateways.redis.block import Attempt, AttemptResult, Block, BlockAbortedError
+from kvctl.extensions.gateways.redis.command_context import BlockCommand, KeyContext
+from kvctl.extensions.gateways.redis.command_table import BASIC_COMMANDS
+from kvctl.extensions.gateways.redis.expiry_commands import expiring
+from kvctl.extensions.gateways.redis.key_batch import Incremented, KeyState, LocalResult, OnDone
+from kvctl.extensions.gateways.redis.key_scheduler import KeyScheduler
+from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter
+from kvctl.extensions.gateways.redis.read_modify_write import ABSENT, Entry
+from kvctl.extensions.gateways.redis.resp_encoder import (
+    NO_SCRIPT,
+    OK,
+    UnsupportedError,
+    error,
+    failure,
+    label,
+)
+from kvctl.extensions.gateways.redis.resp_parser import parse_int, split_script_arguments
+from kvctl.extensions.gateways.redis.session import RedisSession
 from kvctl_node.causality.crdt import add_checked
 from kvctl_node.errors import ConditionFailedError, StoreError
 

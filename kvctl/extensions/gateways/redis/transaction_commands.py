@@ -18,13 +18,17 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from kvctl.gateway.redis.block_commit import atomicity_problem, start_block
-from kvctl.gateway.redis.command_context import BlockCommand, GatewayContext, RedisCommand
-from kvctl.gateway.redis.key_scheduler import OutcomeCallback, ReadOutcome
-from kvctl.gateway.redis.multi_key_commands import run_keys
-from kvctl.gateway.redis.resp_encoder import OK, STATUS_OK, UnsupportedError, label
-from kvctl.gateway.redis.script_commands import EVAL_COMMANDS, make_block, script_keys
-from kvctl.gateway.redis.session import WATCH_FAILED, ReplySlot, Transaction, Watch
+from kvctl.extensions.gateways.redis.block_commit import atomicity_problem, start_block
+from kvctl.extensions.gateways.redis.command_context import (
+    BlockCommand,
+    GatewayContext,
+    RedisCommand,
+)
+from kvctl.extensions.gateways.redis.key_scheduler import OutcomeCallback, ReadOutcome
+from kvctl.extensions.gateways.redis.multi_key_commands import run_keys
+from kvctl.extensions.gateways.redis.resp_encoder import OK, STATUS_OK, UnsupportedError, label
+from kvctl.extensions.gateways.redis.script_commands import EVAL_COMMANDS, make_block, script_keys
+from kvctl.extensions.gateways.redis.session import WATCH_FAILED, ReplySlot, Transaction, Watch
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 TRANSACTION_BYTES_MAX: Final = 128 * 1024 * 1024

@@ -8,19 +8,19 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.check.checkers.reads import (
+from kvctl.extensions.check.checkers.reads import (
     check_deletes,
     check_durability,
     check_recency,
     check_sessions,
 )
-from kvctl.check.checkers.supersession import Subhistory
-from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models import MODELS
-from kvctl.check.verdict import Finding, Violation
-from kvctl.lab.assertions.client_request_log import ClientLog, LoggedReply, LoggedRequest
-from kvctl.lab.steps.record_text import NO_VALUE, format_bytes
+from kvctl.extensions.check.checkers.supersession import Subhistory
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.check.history.operation import Operation, Outcome
+from kvctl.extensions.check.models import MODELS
+from kvctl.extensions.check.verdict import Finding, Violation
+from kvctl.extensions.lab.assertions.client_request_log import ClientLog, LoggedReply, LoggedRequest
+from kvctl.extensions.lab.steps.record_text import NO_VALUE, format_bytes
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_context, decode_object
 from kvctl_node.causality.register import ACTOR

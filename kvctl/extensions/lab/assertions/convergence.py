@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from kvctl.lab.steps.message_labels import HINTS, MERKLE, REQUESTS
-from kvctl.lab.steps.record_text import format_record
-from kvctl.lab.steps.traced_cluster import TracedCluster
+from kvctl.extensions.lab.steps.message_labels import HINTS, MERKLE, REQUESTS
+from kvctl.extensions.lab.steps.record_text import format_record
+from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.causality.expiry import hide_expired

@@ -10,14 +10,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kvctl.check.guarantees import Guarantee
 from kvctl.engine.node_selectors import check_names
-from kvctl.lab.assertions import results
-from kvctl.lab.assertions.checkers import check_guarantee, describe
-from kvctl.lab.assertions.convergence import MetricValue, converged_metric, primary_records
-from kvctl.lab.assertions.update_checkers import check_updates
-from kvctl.lab.steps.record_text import format_record, join_names
-from kvctl.lab.steps.traced_cluster import TracedCluster
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.lab.assertions import results
+from kvctl.extensions.lab.assertions.checkers import check_guarantee, describe
+from kvctl.extensions.lab.assertions.convergence import (
+    MetricValue,
+    converged_metric,
+    primary_records,
+)
+from kvctl.extensions.lab.assertions.update_checkers import check_updates
+from kvctl.extensions.lab.steps.record_text import format_record, join_names
+from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.causality.expiry import hide_expired

@@ -16,9 +16,9 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kvctl.lab.assertions.convergence import MetricValue
-from kvctl.lab.assertions.metrics import METRICS, measure
-from kvctl.lab.steps.traced_cluster import TracedCluster
+from kvctl.extensions.lab.assertions.convergence import MetricValue
+from kvctl.extensions.lab.assertions.metrics import METRICS, measure
+from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl_node.errors import InvalidRequestError
 
 _CONDITION = re.compile(

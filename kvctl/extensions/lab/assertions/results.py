@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvctl.lab.assertions.convergence import MetricValue, converged_metric
-from kvctl.lab.steps.record_text import format_bytes, format_record, join_names
-from kvctl.lab.steps.traced_cluster import TracedCluster
+from kvctl.extensions.lab.assertions.convergence import MetricValue, converged_metric
+from kvctl.extensions.lab.steps.record_text import format_bytes, format_record, join_names
+from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.crdt import elements_of, parse_integer, total_of
 from kvctl_node.causality.dvvset import StoredObject, ValueType, encode_object

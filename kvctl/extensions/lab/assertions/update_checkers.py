@@ -14,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from kvctl.check.guarantees import Guarantee
-from kvctl.lab.assertions.client_request_log import ClientLog, LoggedWrite
-from kvctl.lab.assertions.convergence import decode_record
-from kvctl.lab.assertions.results import integer_value
-from kvctl.lab.steps.record_text import format_bytes
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.lab.assertions.client_request_log import ClientLog, LoggedWrite
+from kvctl.extensions.lab.assertions.convergence import decode_record
+from kvctl.extensions.lab.assertions.results import integer_value
+from kvctl.extensions.lab.steps.record_text import format_bytes
 from kvctl_node.causality.crdt import elements_of
 from kvctl_node.causality.dvvset import StoredObject, decode_context
 from kvctl_node.protocol.client_messages import ClientUpdate, GetDone, PutDone, UpdateOperation

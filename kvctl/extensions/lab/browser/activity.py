@@ -9,16 +9,16 @@ from typing import Literal
 
 import msgspec
 
-from kvctl.lab.examples import EXAMPLES, example_text
-from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.files import decode_text
-from kvctl.lab.puzzles.progress import FILE, PuzzleProgress, PuzzleRecord
-from kvctl.lab.puzzles.puzzle import find_puzzle, parse_puzzle
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.narrated_app import create_script_app
-from kvctl.lab.tui.puzzle_app import create_puzzle_app
+from kvctl.extensions.lab.examples import EXAMPLES, example_text
+from kvctl.extensions.lab.puzzles.attempt import Attempt
+from kvctl.extensions.lab.puzzles.files import decode_text
+from kvctl.extensions.lab.puzzles.progress import FILE, PuzzleProgress, PuzzleRecord
+from kvctl.extensions.lab.puzzles.puzzle import find_puzzle, parse_puzzle
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
+from kvctl.extensions.lab.tui.narrated_app import create_script_app
+from kvctl.extensions.lab.tui.puzzle_app import create_puzzle_app
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import InvalidRequestError, StoreError
 

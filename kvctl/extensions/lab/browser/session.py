@@ -19,9 +19,9 @@ import msgspec
 from textual.driver import Driver
 from textual.geometry import Size
 
-from kvctl.lab.browser.activity import Activity, Source
-from kvctl.lab.browser.driver import PageDriver
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.browser.activity import Activity, Source
+from kvctl.extensions.lab.browser.driver import PageDriver
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl_node.errors import StoreError
 
 AFTER_QUIT = "To leave the lab, close this tab."

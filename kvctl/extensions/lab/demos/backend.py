@@ -23,9 +23,9 @@ from kvctl.demos.step import Step
 from kvctl.demos.step_commands import is_endless, runs_program
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
 

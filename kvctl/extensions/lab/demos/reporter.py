@@ -7,9 +7,9 @@ from contextlib import redirect_stderr, redirect_stdout
 
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.demos.dashboard_reporter import DashboardReporter, run_with_app
-from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
 from kvctl.demos.scenario import Scenario
-from kvctl.lab.tui.app import LabApp
+from kvctl.extensions.lab.demos.backend import create_lab_run, create_lab_runner
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl.schemas.demos import Result
 
 OPEN_POLL_S = 0.1

@@ -32,9 +32,9 @@ from kvctl.client.outcome import failure_error
 from kvctl.client.results import IncrementResult, SetResult
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.node_selectors import nodes_by_dc
-from kvctl.lab.engine.step_driver import StepDriver
-from kvctl.lab.steps.handlers import FILL_MAX
-from kvctl.sim.cluster import expect_reply
+from kvctl.extensions.lab.engine.step_driver import StepDriver
+from kvctl.extensions.lab.steps.handlers import FILL_MAX
+from kvctl.extensions.simulated_cluster.cluster import expect_reply
 from kvctl_node.causality.context_token import token_to_text
 from kvctl_node.config.data_centers import Quorum, quorum_size, unknown_dc_error
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError

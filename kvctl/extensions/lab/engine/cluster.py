@@ -35,14 +35,14 @@ from kvctl.engine.reports import (
     build_node_status,
 )
 from kvctl.errors import WaitTimeoutError
-from kvctl.lab.engine.client import LabClient
-from kvctl.lab.engine.membership import LabMembership
-from kvctl.lab.engine.step_driver import StepDriver
-from kvctl.lab.steps.admin_client import read_copies
-from kvctl.lab.steps.record_text import format_record
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.engine.client import LabClient
+from kvctl.extensions.lab.engine.membership import LabMembership
+from kvctl.extensions.lab.engine.step_driver import StepDriver
+from kvctl.extensions.lab.steps.admin_client import read_copies
+from kvctl.extensions.lab.steps.record_text import format_record
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.simulated_cluster.hosts import Host
 from kvctl.schemas.replication import HintsDocument
-from kvctl.sim.hosts import Host
 from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.admin_messages import (

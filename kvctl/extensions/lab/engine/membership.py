@@ -13,7 +13,7 @@ from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S
 from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ContradictionError, WaitTimeoutError
-from kvctl.lab.engine.step_driver import StepDriver
+from kvctl.extensions.lab.engine.step_driver import StepDriver
 from kvctl.schemas.cluster import ChangesDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.write_quorums import WriteQuorums

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 
 from kvctl.engine.node_selectors import select_nodes
-from kvctl.lab.steps.admin_client import LabAdminClient
-from kvctl.lab.steps.in_flight import quote_arg
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.lab.steps.admin_client import LabAdminClient
+from kvctl.extensions.lab.steps.in_flight import quote_arg
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
 
 
 class StepDriver:

@@ -6,7 +6,7 @@ import os
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kvctl.lab.grading.grader import Submission
+from kvctl.extensions.lab.grading.grader import Submission
 
 _DEPTH_MAX = 8
 _SUFFIXES = (".lab", ".lab.txt")

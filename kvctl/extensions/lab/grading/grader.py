@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import NamedTuple, NoReturn
 
-from kvctl.lab.puzzles.attempt import Attempt, typographic_quote_note
-from kvctl.lab.puzzles.files import LimitError, check_line, read_lines
-from kvctl.lab.puzzles.puzzle import Puzzle
-from kvctl.lab.puzzles.rules import ForbiddenError
-from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.script import NumberedLine, ScriptError
+from kvctl.extensions.lab.puzzles.attempt import Attempt, typographic_quote_note
+from kvctl.extensions.lab.puzzles.files import LimitError, check_line, read_lines
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle
+from kvctl.extensions.lab.puzzles.rules import ForbiddenError
+from kvctl.extensions.lab.steps.grammar import parse_step
+from kvctl.extensions.lab.steps.script import NumberedLine, ScriptError
 from kvctl.schemas.lab import LabGrade
 from kvctl.text.durations import format_duration, parse_duration
 from kvctl_node.errors import StoreError

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from msgspec.structs import astuple
 
 from kvctl.errors import ExitCode
-from kvctl.lab.puzzles.puzzle import Puzzle
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle
 from kvctl.schemas.lab import LabCheck, LabGrade, LabGrades
 from kvctl.terminal.output import Columns, Output, Table
 from kvctl.text.escaping import escape_unprintable

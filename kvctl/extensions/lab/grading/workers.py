@@ -23,8 +23,8 @@ from typing import NoReturn
 
 import msgspec
 
-from kvctl.lab.grading.grader import Grader, Submission, Verdict
-from kvctl.lab.puzzles.puzzle import Puzzle
+from kvctl.extensions.lab.grading.grader import Grader, Submission, Verdict
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle
 from kvctl.schemas.lab import LabGrade
 from kvctl.text.durations import format_duration
 

@@ -6,12 +6,12 @@ import re
 from collections.abc import Iterable, Iterator
 
 from kvctl.errors import RefutedError
-from kvctl.lab.assertions.parser import AssertionResult
-from kvctl.lab.puzzles.puzzle import Puzzle
-from kvctl.lab.puzzles.rules import ForbiddenError, check_step
-from kvctl.lab.steps.script import NumberedLine, split_words
-from kvctl.lab.steps.session import HERE, Run, StepResult
-from kvctl.lab.steps.settings import CLUSTER, parse_settings
+from kvctl.extensions.lab.assertions.parser import AssertionResult
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle
+from kvctl.extensions.lab.puzzles.rules import ForbiddenError, check_step
+from kvctl.extensions.lab.steps.script import NumberedLine, split_words
+from kvctl.extensions.lab.steps.session import HERE, Run, StepResult
+from kvctl.extensions.lab.steps.settings import CLUSTER, parse_settings
 from kvctl_node.errors import StoreError
 
 _TYPOGRAPHIC_QUOTE = re.compile(r"(?<![^\s='])[“”„‘’‚«»][^\s']{0,40}")

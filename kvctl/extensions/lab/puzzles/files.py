@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 
-from kvctl.lab.steps.script import NumberedLine, numbered_lines
+from kvctl.extensions.lab.steps.script import NumberedLine, numbered_lines
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import InvalidRequestError
 

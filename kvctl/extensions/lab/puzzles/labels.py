@@ -10,7 +10,7 @@ import re
 from difflib import get_close_matches
 from typing import NamedTuple
 
-from kvctl.lab.puzzles.rules import resembles_rules
+from kvctl.extensions.lab.puzzles.rules import resembles_rules
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import InvalidRequestError
 

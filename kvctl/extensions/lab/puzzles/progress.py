@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from kvctl.errors import HomeError
-from kvctl.lab.puzzles.puzzle import Puzzle
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle
 from kvctl.paths import home_directory, make_private_directory, write_private_file
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
 

@@ -29,9 +29,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.engine.node_selectors import check_names
-from kvctl.lab.assertions.parser import Assertion, parse_assertion
-from kvctl.lab.puzzles.files import check_line, read_text
-from kvctl.lab.puzzles.labels import (
+from kvctl.extensions.lab.assertions.parser import Assertion, parse_assertion
+from kvctl.extensions.lab.puzzles.files import check_line, read_text
+from kvctl.extensions.lab.puzzles.labels import (
     ALLOWED,
     BANNED,
     CAUSE,
@@ -43,11 +43,11 @@ from kvctl.lab.puzzles.labels import (
     intended_rule_label,
     parse_comment,
 )
-from kvctl.lab.puzzles.rules import CLUSTER_CHANGES, parse_rules
-from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.script import NumberedLine, ScriptError, numbered_lines, split_words
-from kvctl.lab.steps.session import HERE
-from kvctl.lab.steps.settings import CLUSTER, Settings, parse_settings
+from kvctl.extensions.lab.puzzles.rules import CLUSTER_CHANGES, parse_rules
+from kvctl.extensions.lab.steps.grammar import parse_step
+from kvctl.extensions.lab.steps.script import NumberedLine, ScriptError, numbered_lines, split_words
+from kvctl.extensions.lab.steps.session import HERE
+from kvctl.extensions.lab.steps.settings import CLUSTER, Settings, parse_settings
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import InvalidRequestError, StoreError
 

@@ -6,8 +6,8 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from kvctl.lab.steps.in_flight import quote_arg
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.steps.in_flight import quote_arg
+from kvctl.extensions.lab.steps.session import Run
 
 CLIENTS = ("", "", " --as ann")
 """Client options, weighted toward the default client."""

@@ -11,11 +11,11 @@ import random
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from kvctl.lab.assertions.parser import Assertion
-from kvctl.lab.search.random_steps import RandomSteps
-from kvctl.lab.search.shrink import shrink_run
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import Settings
+from kvctl.extensions.lab.assertions.parser import Assertion
+from kvctl.extensions.lab.search.random_steps import RandomSteps
+from kvctl.extensions.lab.search.shrink import shrink_run
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import Settings
 from kvctl_node.errors import StoreError
 
 STEPS_MAX = 20

@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import TypeVar
 
-from kvctl.check.shrink import minimize
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.stepped_cluster import STEP_S
+from kvctl.extensions.check.shrink import minimize
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.stepped_cluster import STEP_S
 from kvctl.text.durations import parse_duration
 from kvctl_node.errors import StoreError
 

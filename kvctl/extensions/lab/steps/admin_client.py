@@ -13,7 +13,7 @@ from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl.engine.reports import DEAD, PAUSED, UP
-from kvctl.lab.steps.traced_cluster import TracedCluster
+from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl_node.core.admin.records import read_disk_copy
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import FAULTS, FaultsAnswer

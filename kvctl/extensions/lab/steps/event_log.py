@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.lab.steps.in_flight import InFlightMessage
-from kvctl.lab.steps.message_labels import MessageLabel, is_rejection
-from kvctl.lab.steps.record_text import join_names
+from kvctl.extensions.lab.steps.in_flight import InFlightMessage
+from kvctl.extensions.lab.steps.message_labels import MessageLabel, is_rejection
+from kvctl.extensions.lab.steps.record_text import join_names
 from kvctl_node.protocol.link_fault import Link
 
 EVENTS_MAX = 40

@@ -16,10 +16,10 @@ from collections.abc import Callable
 from functools import cache
 from typing import Final, NamedTuple
 
-from kvctl.lab.steps import handlers, request_handlers
-from kvctl.lab.steps.args import ParsedArgs, StepError, parse_args
-from kvctl.lab.steps.settings import CLUSTER
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.lab.steps import handlers, request_handlers
+from kvctl.extensions.lab.steps.args import ParsedArgs, StepError, parse_args
+from kvctl.extensions.lab.steps.settings import CLUSTER
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.text.shell_split import split_posix
 from kvctl_node.config.suggestions import did_you_mean
 

@@ -21,13 +21,13 @@ from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import RefutedError
-from kvctl.lab.assertions.parser import parse_assertion
-from kvctl.lab.steps.args import ParsedArgs, StepError
-from kvctl.lab.steps.in_flight import InFlightMessage, quote_arg
-from kvctl.lab.steps.message_labels import GROUPS
-from kvctl.lab.steps.settings import parse_assignments
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.sim.hosts import CrashMoment
+from kvctl.extensions.lab.assertions.parser import parse_assertion
+from kvctl.extensions.lab.steps.args import ParsedArgs, StepError
+from kvctl.extensions.lab.steps.in_flight import InFlightMessage, quote_arg
+from kvctl.extensions.lab.steps.message_labels import GROUPS
+from kvctl.extensions.lab.steps.settings import parse_assignments
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment
 from kvctl.text.durations import format_duration, parse_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.dvvset import is_deleted

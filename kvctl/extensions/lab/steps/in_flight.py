@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.lab.steps.message_labels import KIND_NAMES, READ, MessageLabel
+from kvctl.extensions.lab.steps.message_labels import KIND_NAMES, READ, MessageLabel
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.protocol.peer_messages import PeerMessage
 

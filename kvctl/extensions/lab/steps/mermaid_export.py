@@ -23,9 +23,9 @@ from itertools import groupby
 from textwrap import wrap
 
 from kvctl.analysis.diagrams.sequence_diagram import DETAILS_CHARS, escape_mermaid
-from kvctl.lab.steps.event_log import EntryKind, JournalEntry
-from kvctl.lab.steps.record_text import join_names
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.steps.event_log import EntryKind, JournalEntry
+from kvctl.extensions.lab.steps.record_text import join_names
+from kvctl.extensions.lab.steps.session import Run
 
 LINES_MAX = 4
 """Line limit for one label. Long values are truncated."""

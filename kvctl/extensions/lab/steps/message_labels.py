@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
-from kvctl.lab.steps.record_text import (
+from kvctl.extensions.lab.steps.record_text import (
     NO_VALUE,
     describe_request,
     format_bytes,

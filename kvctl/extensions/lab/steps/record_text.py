@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kvctl.analysis.stored_records import format_subtotals, join_elements
+from kvctl.analysis.keys.stored_records import format_subtotals, join_elements
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.crdt import elements_of, total_of

@@ -9,9 +9,9 @@ from msgspec.structs import asdict, replace
 from kvctl.client.arguments import unique_elements
 from kvctl.client.expiry import parse_expiry
 from kvctl.client.operations import PUT, REVISION_MAX, has_condition
-from kvctl.lab.steps.args import ParsedArgs, StepError
-from kvctl.lab.steps.in_flight import quote_arg
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.lab.steps.args import ParsedArgs, StepError
+from kvctl.extensions.lab.steps.in_flight import quote_arg
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.text.durations import parse_duration, parse_ttl
 from kvctl_node.causality.crdt import INTEGER_MAX, INTEGER_MIN
 from kvctl_node.config import QuorumMode

@@ -20,10 +20,10 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.errors import RefutedError
-from kvctl.lab.steps.args import StepError
-from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.session import HERE, Run, StepResult
-from kvctl.lab.steps.settings import CLUSTER, Settings, parse_settings
+from kvctl.extensions.lab.steps.args import StepError
+from kvctl.extensions.lab.steps.grammar import parse_step
+from kvctl.extensions.lab.steps.session import HERE, Run, StepResult
+from kvctl.extensions.lab.steps.settings import CLUSTER, Settings, parse_settings
 from kvctl.text.shell_split import split_posix
 from kvctl_node.errors import InvalidRequestError, StoreError
 

@@ -16,10 +16,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from kvctl.lab.steps.event_log import JournalEntry, event_lines
-from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.settings import Settings, parse_settings
-from kvctl.lab.steps.stepped_cluster import STEP_S, SteppedCluster
+from kvctl.extensions.lab.steps.event_log import JournalEntry, event_lines
+from kvctl.extensions.lab.steps.grammar import parse_step
+from kvctl.extensions.lab.steps.settings import Settings, parse_settings
+from kvctl.extensions.lab.steps.stepped_cluster import STEP_S, SteppedCluster
 from kvctl_node.errors import StoreError
 
 HERE = "here"

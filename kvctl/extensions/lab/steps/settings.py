@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.lab.steps.in_flight import quote_arg
+from kvctl.extensions.lab.steps.in_flight import quote_arg
 from kvctl_node.config import NODES_MAX, ClusterConfig
 from kvctl_node.config.data_centers import default_dc_replicas, majority
 from kvctl_node.config.loader import parse_config

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from kvctl.lab.steps.record_text import format_bytes, format_version
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.lab.steps.record_text import format_bytes, format_version
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.simulated_cluster.hosts import Host
 from kvctl.schemas.lab import LabCopy, LabDocument, LabMessage, LabNode, LabStep
-from kvctl.sim.hosts import Host
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.crdt import elements_of
 from kvctl_node.causality.dvvset import decode_object

@@ -21,15 +21,15 @@ from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.config_diff import with_capacities
 from kvctl.engine.node_selectors import check_names
 from kvctl.engine.operator_events import OperatorAction
-from kvctl.lab.steps.admin_client import LabAdminClient
-from kvctl.lab.steps.args import StepError
-from kvctl.lab.steps.event_log import EntryKind, JournalEntry
-from kvctl.lab.steps.in_flight import InFlightMessage
-from kvctl.lab.steps.message_labels import GOSSIP
-from kvctl.lab.steps.record_text import describe_request, format_bytes, join_names
-from kvctl.lab.steps.traced_cluster import CRASH_POINTS, TracedCluster
-from kvctl.sim.client import SimulatedClient
-from kvctl.sim.hosts import WALL_START_MS, CrashMoment
+from kvctl.extensions.lab.steps.admin_client import LabAdminClient
+from kvctl.extensions.lab.steps.args import StepError
+from kvctl.extensions.lab.steps.event_log import EntryKind, JournalEntry
+from kvctl.extensions.lab.steps.in_flight import InFlightMessage
+from kvctl.extensions.lab.steps.message_labels import GOSSIP
+from kvctl.extensions.lab.steps.record_text import describe_request, format_bytes, join_names
+from kvctl.extensions.lab.steps.traced_cluster import CRASH_POINTS, TracedCluster
+from kvctl.extensions.simulated_cluster.client import SimulatedClient
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS, CrashMoment
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec

@@ -16,14 +16,19 @@ from kvctl.analysis.event_format import describe_events
 from kvctl.bench.meter import Measurement
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.engine.operator_events import OperatorAction
-from kvctl.lab.assertions.client_request_log import ClientLog
-from kvctl.lab.steps.event_log import EntryKind, JournalEntry, Outages, message_entry
-from kvctl.lab.steps.in_flight import InFlightMessage, InFlightMessages
-from kvctl.lab.steps.message_labels import GOSSIP, KINDS, MAP, PINGS, MessageLabeler
-from kvctl.lab.steps.record_text import format_bytes, format_record, format_reply, record_details
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.hosts import CrashMoment, Host
-from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
+from kvctl.extensions.lab.assertions.client_request_log import ClientLog
+from kvctl.extensions.lab.steps.event_log import EntryKind, JournalEntry, Outages, message_entry
+from kvctl.extensions.lab.steps.in_flight import InFlightMessage, InFlightMessages
+from kvctl.extensions.lab.steps.message_labels import GOSSIP, KINDS, MAP, PINGS, MessageLabeler
+from kvctl.extensions.lab.steps.record_text import (
+    format_bytes,
+    format_record,
+    format_reply,
+    record_details,
+)
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment, Host
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_object, encode_context, is_deleted
 from kvctl_node.config import ClusterConfig, QuorumConfig

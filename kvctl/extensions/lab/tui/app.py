@@ -27,17 +27,17 @@ from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.errors import HomeError
-from kvctl.lab.puzzles.puzzle import Puzzle
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.cluster_view import LabFeed
-from kvctl.lab.tui.guide import GuidePane
-from kvctl.lab.tui.interpreter import LabInterpreter
-from kvctl.lab.tui.key_page import LabKeyPage
-from kvctl.lab.tui.lookup_runner import InlineLookupRunner
-from kvctl.lab.tui.lookups import LabLookups
-from kvctl.lab.tui.mode import FreePlay, LabMode
-from kvctl.lab.tui.page import LabPage
-from kvctl.lab.tui.step_runner import StepRunner
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.cluster_view import LabFeed
+from kvctl.extensions.lab.tui.guide import GuidePane
+from kvctl.extensions.lab.tui.interpreter import LabInterpreter
+from kvctl.extensions.lab.tui.key_page import LabKeyPage
+from kvctl.extensions.lab.tui.lookup_runner import InlineLookupRunner
+from kvctl.extensions.lab.tui.lookups import LabLookups
+from kvctl.extensions.lab.tui.mode import FreePlay, LabMode
+from kvctl.extensions.lab.tui.page import LabPage
+from kvctl.extensions.lab.tui.step_runner import StepRunner
 from kvctl.text.command_hints import command_line
 
 

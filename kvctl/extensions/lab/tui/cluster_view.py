@@ -33,15 +33,15 @@ from kvctl.analysis.cluster_view.snapshot import (
     ClusterView,
     LoadSample,
 )
-from kvctl.analysis.divergence import DivergenceDetector
-from kvctl.analysis.divergent_keys import DivergentKeyFinder
+from kvctl.analysis.keys.divergent_keys import DivergentKeyFinder
+from kvctl.analysis.merkle.divergence import DivergenceDetector
 from kvctl.dashboard.feeds.base import FeedKind, Sink
-from kvctl.lab.assertions.client_request_log import LoggedReply, LoggedRequest
-from kvctl.lab.steps.admin_client import LabAdminClient
-from kvctl.lab.steps.record_text import format_bytes
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.sim.hosts import WALL_START_MS
+from kvctl.extensions.lab.assertions.client_request_log import LoggedReply, LoggedRequest
+from kvctl.extensions.lab.steps.admin_client import LabAdminClient
+from kvctl.extensions.lab.steps.record_text import format_bytes
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 from kvctl_node.coordinator.recent_operations import acknowledging_nodes, describe_outcome
 from kvctl_node.protocol.admin_messages import (
     CHANGES,

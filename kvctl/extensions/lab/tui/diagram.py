@@ -29,10 +29,10 @@ from kvctl.dashboard.widgets import glyphs
 from kvctl.dashboard.widgets.fixed_table import cursor_style
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PARTITIONED, PLAIN, WARN
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line
-from kvctl.lab.steps.event_log import EntryKind, JournalEntry, Outages, message_entry
-from kvctl.lab.steps.in_flight import InFlightMessage
-from kvctl.lab.steps.request_handlers import DEFAULT_CLIENT
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.steps.event_log import EntryKind, JournalEntry, Outages, message_entry
+from kvctl.extensions.lab.steps.in_flight import InFlightMessage
+from kvctl.extensions.lab.steps.request_handlers import DEFAULT_CLIENT
+from kvctl.extensions.lab.steps.session import Run
 from kvctl.text.width import cell_width
 
 LABEL_WIDTH = 38

@@ -11,10 +11,10 @@ from kvctl.dashboard.command_line import parse_command
 from kvctl.dashboard.export import create_file
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import BAD, OK
-from kvctl.lab.steps.grammar import STEPS
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.mode import LabMode
-from kvctl.lab.tui.step_runner import StepRunner
+from kvctl.extensions.lab.steps.grammar import STEPS
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.mode import LabMode
+from kvctl.extensions.lab.tui.step_runner import StepRunner
 from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")

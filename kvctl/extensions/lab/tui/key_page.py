@@ -16,8 +16,8 @@ from kvctl.dashboard.pages.base import panel
 from kvctl.dashboard.pages.key import KeyPage
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.key_hints import Key
-from kvctl.lab.tui.diagram import SequenceDiagram
-from kvctl.lab.tui.page import SPLIT_HEIGHT, SPLIT_WIDTH, LabPage
+from kvctl.extensions.lab.tui.diagram import SequenceDiagram
+from kvctl.extensions.lab.tui.page import SPLIT_HEIGHT, SPLIT_WIDTH, LabPage
 
 _STEP_KEYS = ("d", "a", "x", "t", "p", "r", "left/right", "y", "e")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
-from kvctl.lab.tui.lookups import LabLookups
+from kvctl.extensions.lab.tui.lookups import LabLookups
 
 
 class InlineLookupRunner:

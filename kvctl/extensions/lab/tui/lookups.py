@@ -8,17 +8,17 @@ from datetime import UTC, datetime
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict
 from kvctl.analysis.event_format import describe_events
-from kvctl.analysis.hinted_keys import HintedKeys, fetch_hinted_keys
-from kvctl.analysis.key_conflict import to_key_conflict
-from kvctl.analysis.key_history import parse_write
-from kvctl.analysis.key_log import KeyLog
-from kvctl.analysis.merkle_diff import TreeComparison, TreePosition
-from kvctl.analysis.merkle_lookup import fetch_comparison
+from kvctl.analysis.keys.hinted_keys import HintedKeys, fetch_hinted_keys
+from kvctl.analysis.keys.key_conflict import to_key_conflict
+from kvctl.analysis.keys.key_history import parse_write
+from kvctl.analysis.keys.key_log import KeyLog
+from kvctl.analysis.merkle.merkle_diff import TreeComparison, TreePosition
+from kvctl.analysis.merkle.merkle_lookup import fetch_comparison
 from kvctl.client.results import GetResult
 from kvctl.dashboard.key_reports import KeyHistory, KeyReport
 from kvctl.dashboard.node_queries import LogLine, Lookups
-from kvctl.lab.steps.admin_client import LabAdminClient, read_copies
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.steps.admin_client import LabAdminClient, read_copies
+from kvctl.extensions.lab.steps.session import Run
 from kvctl_node.causality.expiry import hide_expired
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import NodeEvent

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from kvctl.lab.steps.session import Run, StepResult
-from kvctl.lab.tui.guide import Guide
+from kvctl.extensions.lab.steps.session import Run, StepResult
+from kvctl.extensions.lab.tui.guide import Guide
 
 
 class LabMode(Protocol):

@@ -5,13 +5,13 @@ from __future__ import annotations
 from rich.text import Text
 
 from kvctl.dashboard.painter import PAINTS_PER_S
-from kvctl.lab.examples import INTRO
-from kvctl.lab.puzzles.puzzle import all_puzzles
-from kvctl.lab.steps.script import Script
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.guide import Choice, Guide
-from kvctl.lab.tui.mode import FreePlay
+from kvctl.extensions.lab.examples import INTRO
+from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
+from kvctl.extensions.lab.steps.script import Script
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
+from kvctl.extensions.lab.tui.guide import Choice, Guide
+from kvctl.extensions.lab.tui.mode import FreePlay
 
 HOW_TO_STEP = "Click Next or press the right arrow key to run each step."
 OFF_SCRIPT = "You have taken your own steps. Keep experimenting, or click Resume to undo them."

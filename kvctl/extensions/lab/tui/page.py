@@ -27,13 +27,13 @@ from kvctl.dashboard.widgets.fixed_table import (
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.lab.steps.event_log import describe_entries
-from kvctl.lab.steps.in_flight import InFlightMessage
-from kvctl.lab.steps.message_labels import is_rejection
-from kvctl.lab.steps.record_text import format_bytes, format_record, version_texts
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.diagram import SequenceDiagram, entry_style
-from kvctl.lab.tui.guide import ButtonRow, Choice
+from kvctl.extensions.lab.steps.event_log import describe_entries
+from kvctl.extensions.lab.steps.in_flight import InFlightMessage
+from kvctl.extensions.lab.steps.message_labels import is_rejection
+from kvctl.extensions.lab.steps.record_text import format_bytes, format_record, version_texts
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.diagram import SequenceDiagram, entry_style
+from kvctl.extensions.lab.tui.guide import ButtonRow, Choice
 from kvctl.text.node_names import format_names
 from kvctl.text.width import cell_width
 

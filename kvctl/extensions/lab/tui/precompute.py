@@ -11,7 +11,7 @@ import asyncio
 import gc
 import time
 
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.steps.session import Run
 
 REDRAW_DELAY_S = 0.1
 """Enough time for the last step to be drawn."""

@@ -8,12 +8,12 @@ from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.painter import PAINTS_PER_S
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
 from kvctl.errors import ExitCode
-from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import PuzzleProgress
-from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles
-from kvctl.lab.steps.session import StepResult
-from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.guide import Choice, Guide
+from kvctl.extensions.lab.puzzles.attempt import Attempt
+from kvctl.extensions.lab.puzzles.progress import PuzzleProgress
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle, all_puzzles
+from kvctl.extensions.lab.steps.session import StepResult
+from kvctl.extensions.lab.tui.app import LabApp
+from kvctl.extensions.lab.tui.guide import Choice, Guide
 
 HINT = ("hint", "Show the next hint.")
 AFTER_SOLVING = "Press n for the next puzzle, or q to quit."

@@ -14,16 +14,16 @@ from kvctl.dashboard.model.outages import recovery_hint
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.logs import LogsPage
 from kvctl.dashboard.widgets.glyphs import DIM, PLAIN
-from kvctl.lab.steps.event_log import describe_entries
-from kvctl.lab.steps.in_flight import quote_arg
-from kvctl.lab.steps.session import Run, StepResult
-from kvctl.lab.tui.cluster_view import LabFeed
-from kvctl.lab.tui.diagram import entry_style
-from kvctl.lab.tui.guide import GuidePane
-from kvctl.lab.tui.lookups import LabLookups
-from kvctl.lab.tui.mode import LabMode
-from kvctl.lab.tui.page import LabPage
-from kvctl.lab.tui.precompute import UndoPrecomputer
+from kvctl.extensions.lab.steps.event_log import describe_entries
+from kvctl.extensions.lab.steps.in_flight import quote_arg
+from kvctl.extensions.lab.steps.session import Run, StepResult
+from kvctl.extensions.lab.tui.cluster_view import LabFeed
+from kvctl.extensions.lab.tui.diagram import entry_style
+from kvctl.extensions.lab.tui.guide import GuidePane
+from kvctl.extensions.lab.tui.lookups import LabLookups
+from kvctl.extensions.lab.tui.mode import LabMode
+from kvctl.extensions.lab.tui.page import LabPage
+from kvctl.extensions.lab.tui.precompute import UndoPrecomputer
 from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError

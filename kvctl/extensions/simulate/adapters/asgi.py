@@ -18,10 +18,10 @@ from functools import cache, partial
 from importlib import import_module
 from typing import Any
 
-from kvctl.simtest.adapters.versions import private_api
-from kvctl.simtest.runs.run import Actor
-from kvctl.simtest.runtime.event_loop import SimulatedEventLoop
-from kvctl.simtest.runtime.patches import Function, observe, wrap
+from kvctl.extensions.simulate.adapters.versions import private_api
+from kvctl.extensions.simulate.runs.run import Actor
+from kvctl.extensions.simulate.runtime.event_loop import SimulatedEventLoop
+from kvctl.extensions.simulate.runtime.patches import Function, observe, wrap
 
 __tracebackhide__ = True
 

@@ -16,11 +16,11 @@ from importlib import import_module
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from kvctl.simtest.adapters.versions import private_api
-from kvctl.simtest.runs.process import Process
-from kvctl.simtest.runs.run import Actor, Run, actor_of
-from kvctl.simtest.runtime.patches import Function, observe, redirect, wrap
-from kvctl.simtest.runtime.polling import Poller
+from kvctl.extensions.simulate.adapters.versions import private_api
+from kvctl.extensions.simulate.runs.process import Process
+from kvctl.extensions.simulate.runs.run import Actor, Run, actor_of
+from kvctl.extensions.simulate.runtime.patches import Function, observe, redirect, wrap
+from kvctl.extensions.simulate.runtime.polling import Poller
 
 __tracebackhide__ = True
 

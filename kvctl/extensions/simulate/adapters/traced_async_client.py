@@ -10,18 +10,18 @@ from kvctl.client.async_client import AsyncClient, PendingT
 from kvctl.client.async_loop import AsyncRequestLoop
 from kvctl.client.loop_attachment import LoopAttachment
 from kvctl.client.operations import GET, AnyOptions, Operation
-from kvctl.sim.client_links import SimulatedTransport
-from kvctl.simtest.adapters.traced_client import (
+from kvctl.extensions.simulate.adapters.traced_client import (
     RunClient,
     describe_call,
     describe_request,
     trace_request,
     track_expiry,
 )
-from kvctl.simtest.runs.run import Run, actor_of
-from kvctl.simtest.runtime.event_loop import think
-from kvctl.simtest.timeline.events import Event
-from kvctl.simtest.timeline.summaries import describe_result
+from kvctl.extensions.simulate.runs.run import Run, actor_of
+from kvctl.extensions.simulate.runtime.event_loop import think
+from kvctl.extensions.simulate.timeline.events import Event
+from kvctl.extensions.simulate.timeline.summaries import describe_result
+from kvctl.extensions.simulated_cluster.client_links import SimulatedTransport
 
 __tracebackhide__ = True
 

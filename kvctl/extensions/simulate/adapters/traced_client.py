@@ -11,13 +11,13 @@ from kvctl.client.client import BaseClient, Client
 from kvctl.client.operations import GET, AnyOptions, Operation, has_condition
 from kvctl.client.request import Pending
 from kvctl.client.request_loop import RequestLoop
-from kvctl.sim.client_links import StreamFault
-from kvctl.simtest.faults.expiries import KeyUse
-from kvctl.simtest.faults.kinds import Action, Kind
-from kvctl.simtest.runs.run import Actor, Run, actor_of
-from kvctl.simtest.runs.steps import sleep, take_step
-from kvctl.simtest.timeline.events import Event
-from kvctl.simtest.timeline.summaries import describe_result, short_repr
+from kvctl.extensions.simulate.faults.expiries import KeyUse
+from kvctl.extensions.simulate.faults.kinds import Action, Kind
+from kvctl.extensions.simulate.runs.run import Actor, Run, actor_of
+from kvctl.extensions.simulate.runs.steps import sleep, take_step
+from kvctl.extensions.simulate.timeline.events import Event
+from kvctl.extensions.simulate.timeline.summaries import describe_result, short_repr
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl_node.errors import ConditionFailedError, StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, ClientUpdate
 

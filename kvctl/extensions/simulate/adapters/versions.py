@@ -12,7 +12,7 @@ from functools import cache
 from importlib import metadata
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.runs.run import current_actor
+from kvctl.extensions.simulate.runs.run import current_actor
 from kvctl.text.install_hints import install_hint
 
 __tracebackhide__ = True

@@ -14,10 +14,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import permutations
 
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.hosts import Host
-from kvctl.simtest.faults.kinds import Fault, Kind
-from kvctl.simtest.faults.schedule import Schedule
+from kvctl.extensions.simulate.faults.kinds import Fault, Kind
+from kvctl.extensions.simulate.faults.schedule import Schedule
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.hosts import Host
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.node import Node
 from kvctl_node.ports import Instant

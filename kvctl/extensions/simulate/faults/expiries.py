@@ -23,9 +23,15 @@ from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, TypeVar
 
-from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.tasks import Signal
-from kvctl.simtest.faults.kinds import ORDINARY_PAUSE_S_MAX, Expiry, Fault, Kind, Position
+from kvctl.extensions.simulate.faults.kinds import (
+    ORDINARY_PAUSE_S_MAX,
+    Expiry,
+    Fault,
+    Kind,
+    Position,
+)
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.tasks import Signal
 
 WAIT_S_MAX = 300
 """Pauses do not try to outlast a later expiry, which applications may treat as never."""

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.tasks import Signal
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.tasks import Signal
 
 START_S_MAX = 0.1
 """The functions of one `sim.run` start within this time."""

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Callable, Hashable
 from functools import partial
 
-from kvctl.sim.clock import SimulatedClock
-from kvctl.simtest.faults.kinds import Fault, Until
+from kvctl.extensions.simulate.faults.kinds import Fault, Until
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
 
 ATTEMPTS_MAX = 40
 """An outage ends after this many requests, so that a loop without a backoff stays cheap."""

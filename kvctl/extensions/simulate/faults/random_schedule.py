@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
 from datetime import UTC, datetime
 
-from kvctl.simtest.faults.kinds import (
+from kvctl.extensions.simulate.faults.kinds import (
     ORDINARY_PAUSE_S_MAX,
     PAUSES_S,
     SERVER_FAULTS,
@@ -24,7 +24,7 @@ from kvctl.simtest.faults.kinds import (
     Step,
     Until,
 )
-from kvctl.simtest.faults.schedule import LateStart, Schedule
+from kvctl.extensions.simulate.faults.schedule import LateStart, Schedule
 
 FAULTS_MAX = 6
 INTENSITIES = ((1, 1), (1.5, 1), (1.5, 2), (3, FAULTS_MAX))

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
-from kvctl.simtest.faults.kinds import Fault, Kind
-from kvctl.simtest.faults.script_reloads import ScriptReloads
-from kvctl.simtest.timeline.events import FAULT, Event
+from kvctl.extensions.simulate.faults.kinds import Fault, Kind
+from kvctl.extensions.simulate.faults.script_reloads import ScriptReloads
+from kvctl.extensions.simulate.timeline.events import FAULT, Event
 from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 

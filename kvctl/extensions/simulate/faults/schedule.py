@@ -7,8 +7,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from kvctl.sim.hosts import WALL_START_MS
-from kvctl.simtest.faults.kinds import (
+from kvctl.extensions.simulate.faults.kinds import (
     NODE_FAULTS,
     ORDINARY_PAUSE_S_MAX,
     SERVER_FAULTS,
@@ -17,6 +16,7 @@ from kvctl.simtest.faults.kinds import (
     Step,
     Until,
 )
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 from kvctl_node.errors import InvalidRequestError
 
 STARTUP_MS = 100

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Hashable
 from typing import NamedTuple
 
-from kvctl.simtest.faults.kinds import Action, Position
+from kvctl.extensions.simulate.faults.kinds import Action, Position
 
 
 class Site(NamedTuple):

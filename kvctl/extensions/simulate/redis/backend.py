@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
-from kvctl.simtest.faults.expiries import Field, KeyUse
-from kvctl.simtest.faults.restarts import Undo
-from kvctl.simtest.runs.run import Run
+from kvctl.extensions.simulate.faults.expiries import Field, KeyUse
+from kvctl.extensions.simulate.faults.restarts import Undo
+from kvctl.extensions.simulate.runs.run import Run
 
 
 class LackingFeatureError(Exception):

@@ -14,8 +14,8 @@ from typing import Any
 from fakeredis._core import Database, Item
 from fakeredis.model import TimeSeries, is_write_command
 
-from kvctl.simtest.faults.restarts import Undo
-from kvctl.simtest.redis.backend import LackingFeatureError
+from kvctl.extensions.simulate.faults.restarts import Undo
+from kvctl.extensions.simulate.redis.backend import LackingFeatureError
 
 _Images = dict[tuple[Database, bytes], bytes | None]
 """The pickled value and expiry time of each key, or None if the key does not exist."""

@@ -23,18 +23,18 @@ from importlib import import_module
 from typing import Any
 
 from kvctl.errors import SimulationError
+from kvctl.extensions.simulate.adapters.celery import own_globals, simulated_kombu
+from kvctl.extensions.simulate.adapters.versions import private_api
+from kvctl.extensions.simulate.faults.script_reloads import calling_task
+from kvctl.extensions.simulate.redis.backend import Server
+from kvctl.extensions.simulate.redis.connection import RedisConnection, is_handshake, parse_request
+from kvctl.extensions.simulate.runs.run import Actor, actor_of
+from kvctl.extensions.simulate.runtime.event_loop import think
+from kvctl.extensions.simulate.runtime.finalizers import FinalizerGuard
+from kvctl.extensions.simulate.runtime.patches import Function, redirect, wrap
+from kvctl.extensions.simulate.runtime.polling import EMPTY_POLLS_MAX, Poller, allocate_fileno
+from kvctl.extensions.simulated_cluster.tasks import Signal
 from kvctl.gateway.settings import HOST, REDIS_PORT
-from kvctl.sim.tasks import Signal
-from kvctl.simtest.adapters.celery import own_globals, simulated_kombu
-from kvctl.simtest.adapters.versions import private_api
-from kvctl.simtest.faults.script_reloads import calling_task
-from kvctl.simtest.redis.backend import Server
-from kvctl.simtest.redis.connection import RedisConnection, is_handshake, parse_request
-from kvctl.simtest.runs.run import Actor, actor_of
-from kvctl.simtest.runtime.event_loop import think
-from kvctl.simtest.runtime.finalizers import FinalizerGuard
-from kvctl.simtest.runtime.patches import Function, redirect, wrap
-from kvctl.simtest.runtime.polling import EMPTY_POLLS_MAX, Poller, allocate_fileno
 
 __tracebackhide__ = True
 

@@ -15,16 +15,16 @@ from functools import lru_cache, partial
 from typing import NamedTuple
 
 from kvctl.errors import SimulationError
-from kvctl.gateway.redis.resp_parser import FrameError, RespParser
-from kvctl.simtest.faults.expiries import KeyUse
-from kvctl.simtest.faults.kinds import SERVER_FAULTS, Action, Fault, Kind
-from kvctl.simtest.faults.script_reloads import calling_task
-from kvctl.simtest.redis.backend import Executed, LackingFeatureError, Server
-from kvctl.simtest.runs.run import Actor, ClusterNeededError, actor_of, current_actor
-from kvctl.simtest.runs.steps import sleep, take_step
-from kvctl.simtest.timeline.events import Event
-from kvctl.simtest.timeline.summaries import short_repr
-from kvctl.simtest.timeline.time_ordered_ids import elide
+from kvctl.extensions.gateways.redis.resp_parser import FrameError, RespParser
+from kvctl.extensions.simulate.faults.expiries import KeyUse
+from kvctl.extensions.simulate.faults.kinds import SERVER_FAULTS, Action, Fault, Kind
+from kvctl.extensions.simulate.faults.script_reloads import calling_task
+from kvctl.extensions.simulate.redis.backend import Executed, LackingFeatureError, Server
+from kvctl.extensions.simulate.runs.run import Actor, ClusterNeededError, actor_of, current_actor
+from kvctl.extensions.simulate.runs.steps import sleep, take_step
+from kvctl.extensions.simulate.timeline.events import Event
+from kvctl.extensions.simulate.timeline.summaries import short_repr
+from kvctl.extensions.simulate.timeline.time_ordered_ids import elide
 
 __tracebackhide__ = True
 

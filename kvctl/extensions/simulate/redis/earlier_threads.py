@@ -16,13 +16,13 @@ from typing import Any
 from unittest import mock
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.adapters.versions import private_api
-from kvctl.simtest.runs.run import Run, current_actor
-from kvctl.simtest.runtime.delegation import Delegations
-from kvctl.simtest.runtime.locks import REAL_THREAD_WAIT_S, real_threads
-from kvctl.simtest.runtime.network_guard import NetworkPolicy
-from kvctl.simtest.runtime.patches import Function
-from kvctl.simtest.timeline.locations import REDIS_CLIENTS, locate_caller
+from kvctl.extensions.simulate.adapters.versions import private_api
+from kvctl.extensions.simulate.runs.run import Run, current_actor
+from kvctl.extensions.simulate.runtime.delegation import Delegations
+from kvctl.extensions.simulate.runtime.locks import REAL_THREAD_WAIT_S, real_threads
+from kvctl.extensions.simulate.runtime.network_guard import NetworkPolicy
+from kvctl.extensions.simulate.runtime.patches import Function
+from kvctl.extensions.simulate.timeline.locations import REDIS_CLIENTS, locate_caller
 
 __tracebackhide__ = True
 

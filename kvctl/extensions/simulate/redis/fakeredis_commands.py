@@ -21,14 +21,14 @@ from fakeredis._socket import FakeSocket
 from fakeredis._socket._resp import extract_command
 from fakeredis.model import is_write_command
 
-from kvctl.gateway.redis.atomic_commands import ATOMIC_COMMANDS, add_floats
-from kvctl.gateway.redis.bit_commands import BIT_COMMANDS
-from kvctl.gateway.redis.block import Block, BlockAbortedError
-from kvctl.gateway.redis.expiry_commands import EXPIRY_COMMANDS
-from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, digest_of
-from kvctl.gateway.redis.read_modify_write import ABSENT, Entry
-from kvctl.gateway.redis.resp_encoder import OK, bulk, encode, error
-from kvctl.gateway.redis.snapshot import Snapshot
+from kvctl.extensions.gateways.redis.atomic_commands import ATOMIC_COMMANDS, add_floats
+from kvctl.extensions.gateways.redis.bit_commands import BIT_COMMANDS
+from kvctl.extensions.gateways.redis.block import Block, BlockAbortedError
+from kvctl.extensions.gateways.redis.expiry_commands import EXPIRY_COMMANDS
+from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter, digest_of
+from kvctl.extensions.gateways.redis.read_modify_write import ABSENT, Entry
+from kvctl.extensions.gateways.redis.resp_encoder import OK, bulk, encode, error
+from kvctl.extensions.gateways.redis.snapshot import Snapshot
 from kvctl.gateway.settings import HOST, REDIS_PORT
 from kvctl.text.install_hints import extra_hint, install_hint
 from kvctl_node.errors import InvalidRequestError

@@ -11,7 +11,7 @@ from fakeredis._helpers import SimpleError
 from fakeredis._socket._resp import extract_command
 from fakeredis.model import get_command_info, is_write_command
 
-from kvctl.simtest.redis.fakeredis_commands import CorrectedSocket
+from kvctl.extensions.simulate.redis.fakeredis_commands import CorrectedSocket
 
 _LOADING = "LOADING Redis is loading the dataset in memory"
 _READONLY = "READONLY You can't write against a read only replica."

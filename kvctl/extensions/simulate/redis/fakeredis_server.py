@@ -18,18 +18,18 @@ from fakeredis import FakeRedis, FakeServer
 from fakeredis._helpers import NoResponse
 from fakeredis.model import ExpiringMembersSet
 
-from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, ScriptLimits
-from kvctl.gateway.redis.resp_encoder import NULL, OK
+from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter, ScriptLimits
+from kvctl.extensions.gateways.redis.resp_encoder import NULL, OK
+from kvctl.extensions.simulate.adapters.versions import is_tested, private_api, tested_version_hint
+from kvctl.extensions.simulate.faults.expiries import Field, KeyUse
+from kvctl.extensions.simulate.redis.backend import Executed, LackingFeatureError, Listener
+from kvctl.extensions.simulate.redis.before_images import BeforeImages, RevertibleDatabase
+from kvctl.extensions.simulate.redis.fakeredis_commands import encode_reply, is_write
+from kvctl.extensions.simulate.redis.fakeredis_refusals import RefusingSocket
+from kvctl.extensions.simulate.redis.hash_fields import FieldAccess
+from kvctl.extensions.simulate.runs.run import Run
+from kvctl.extensions.simulate.runtime.clocks import serving_run
 from kvctl.gateway.settings import HOST, REDIS_PORT
-from kvctl.simtest.adapters.versions import is_tested, private_api, tested_version_hint
-from kvctl.simtest.faults.expiries import Field, KeyUse
-from kvctl.simtest.redis.backend import Executed, LackingFeatureError, Listener
-from kvctl.simtest.redis.before_images import BeforeImages, RevertibleDatabase
-from kvctl.simtest.redis.fakeredis_commands import encode_reply, is_write
-from kvctl.simtest.redis.fakeredis_refusals import RefusingSocket
-from kvctl.simtest.redis.hash_fields import FieldAccess
-from kvctl.simtest.runs.run import Run
-from kvctl.simtest.runtime.clocks import serving_run
 
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
 _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])

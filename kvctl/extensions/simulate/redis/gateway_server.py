@@ -17,22 +17,28 @@ from typing import NamedTuple
 from kvctl.client.client import Client
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult
-from kvctl.gateway.redis.block import Block, BlockAbortedError
-from kvctl.gateway.redis.command_context import GatewayContext
-from kvctl.gateway.redis.connection_commands import CONNECTION_COMMANDS
-from kvctl.gateway.redis.dispatch import COMMANDS, dispatch
-from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
-from kvctl.gateway.redis.lua_interpreter import LuaInterpreter
-from kvctl.gateway.redis.multi_key_commands import combine_failures
-from kvctl.gateway.redis.read_modify_write import entry_of, write_step
-from kvctl.gateway.redis.resp_encoder import NULL, OK, UnsupportedError, UnsupportedReply, label
-from kvctl.gateway.redis.session import RedisSession, Watch
-from kvctl.gateway.redis.snapshot import Snapshot
+from kvctl.extensions.gateways.redis.block import Block, BlockAbortedError
+from kvctl.extensions.gateways.redis.command_context import GatewayContext
+from kvctl.extensions.gateways.redis.connection_commands import CONNECTION_COMMANDS
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS, dispatch
+from kvctl.extensions.gateways.redis.key_scheduler import OPERATION_TIMEOUT_S
+from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter
+from kvctl.extensions.gateways.redis.multi_key_commands import combine_failures
+from kvctl.extensions.gateways.redis.read_modify_write import entry_of, write_step
+from kvctl.extensions.gateways.redis.resp_encoder import (
+    NULL,
+    OK,
+    UnsupportedError,
+    UnsupportedReply,
+    label,
+)
+from kvctl.extensions.gateways.redis.session import RedisSession, Watch
+from kvctl.extensions.gateways.redis.snapshot import Snapshot
+from kvctl.extensions.simulate.faults.expiries import KeyUse
+from kvctl.extensions.simulate.redis.backend import Executed, LackingFeatureError, Listener
+from kvctl.extensions.simulate.runs.run import Run
+from kvctl.extensions.simulated_cluster.tasks import Signal, Task
 from kvctl.gateway.settings import REDIS_PORT
-from kvctl.sim.tasks import Signal, Task
-from kvctl.simtest.faults.expiries import KeyUse
-from kvctl.simtest.redis.backend import Executed, LackingFeatureError, Listener
-from kvctl.simtest.runs.run import Run
 from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError, StoreError
 from kvctl_node.protocol.client_messages import ClientConditionalPut, ClientPut, ClientRequest

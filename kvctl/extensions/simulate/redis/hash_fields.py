@@ -7,7 +7,7 @@ from typing import Any
 
 from fakeredis.model import Hash, is_write_command
 
-from kvctl.simtest.faults.expiries import Field
+from kvctl.extensions.simulate.faults.expiries import Field
 
 _WHOLE_HASH_COMMANDS = ("hgetall", "hkeys", "hvals", "hlen", "hscan", "hrandfield")
 _KEYSPACE_COMMANDS = ("exists", "type", "del", "unlink")

@@ -10,12 +10,12 @@ from importlib import import_module
 from importlib.util import find_spec
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.adapters.versions import installed_version, private_api
-from kvctl.simtest.faults.kinds import NODE_FAULTS, Kind
-from kvctl.simtest.redis.backend import Server
-from kvctl.simtest.redis.client_patches import SimulatedRedis
-from kvctl.simtest.redis.gateway_server import GatewayServer
-from kvctl.simtest.runs.run import Run
+from kvctl.extensions.simulate.adapters.versions import installed_version, private_api
+from kvctl.extensions.simulate.faults.kinds import NODE_FAULTS, Kind
+from kvctl.extensions.simulate.redis.backend import Server
+from kvctl.extensions.simulate.redis.client_patches import SimulatedRedis
+from kvctl.extensions.simulate.redis.gateway_server import GatewayServer
+from kvctl.extensions.simulate.runs.run import Run
 from kvctl.text.install_hints import extra_hint, install_hint
 
 __tracebackhide__ = True
@@ -68,7 +68,7 @@ def simulated_redis(gateway_reason: str, faults: Set[Kind]) -> Iterator[ServeRed
             create = partial(GatewayServer, hint=hint, has_node_faults=has_node_faults)
         else:
             with private_api("fakeredis"):
-                from kvctl.simtest.redis import fakeredis_server  # noqa: PLC0415 - optional
+                from kvctl.extensions.simulate.redis import fakeredis_server  # noqa: PLC0415 - optional
 
                 stack.enter_context(fakeredis_server.ordered_sets())
             has_replica = Kind.REDIS_FAILOVER in faults

@@ -13,11 +13,11 @@ from importlib import import_module
 from inspect import iscoroutinefunction
 from typing import Any, NamedTuple
 
-from kvctl.gateway.redis.resp_parser import FrameError, RespParser
-from kvctl.simtest.redis.client_patches import join_request
-from kvctl.simtest.runs.run import current_actor
-from kvctl.simtest.runtime.patches import Function
-from kvctl.simtest.timeline.locations import REDIS_CLIENTS, locate_caller
+from kvctl.extensions.gateways.redis.resp_parser import FrameError, RespParser
+from kvctl.extensions.simulate.redis.client_patches import join_request
+from kvctl.extensions.simulate.runs.run import current_actor
+from kvctl.extensions.simulate.runtime.patches import Function
+from kvctl.extensions.simulate.timeline.locations import REDIS_CLIENTS, locate_caller
 
 __tracebackhide__ = True
 

@@ -11,10 +11,10 @@ import random
 from collections.abc import Callable
 
 from kvctl.errors import SimulationError
-from kvctl.sim.tasks import TaskStalled
-from kvctl.simtest.runs.run import Run
-from kvctl.simtest.timeline.events import TEST
-from kvctl.simtest.timeline.locations import format_line, locate
+from kvctl.extensions.simulate.runs.run import Run
+from kvctl.extensions.simulate.timeline.events import TEST
+from kvctl.extensions.simulate.timeline.locations import format_line, locate
+from kvctl.extensions.simulated_cluster.tasks import TaskStalled
 
 __tracebackhide__ = True
 

@@ -6,9 +6,9 @@ from collections.abc import Callable, Hashable
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any, TypeVar
 
-from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.tasks import Signal, Task, current_task
-from kvctl.simtest.faults.outage import Outage
+from kvctl.extensions.simulate.faults.outage import Outage
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.tasks import Signal, Task, current_task
 
 __tracebackhide__ = True
 

@@ -15,18 +15,23 @@ from typing import NamedTuple, NoReturn
 
 from kvctl.client.thread_slot import ThreadSlot
 from kvctl.errors import SimulationError
-from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.driver import Driver, Scheduler
-from kvctl.sim.tasks import Task, TaskKilled
-from kvctl.simtest.faults.cluster import FaultyCluster
-from kvctl.simtest.faults.expiries import Expiries
-from kvctl.simtest.faults.late_start import HURRIED_LATENCY_S, StartGate
-from kvctl.simtest.faults.restarts import Restarts
-from kvctl.simtest.faults.schedule import STARTUP_MS, Schedule
-from kvctl.simtest.faults.step_log import StepLog
-from kvctl.simtest.runs.process import Process
-from kvctl.simtest.timeline.events import FAULT, Event
-from kvctl.simtest.timeline.locations import Line, find_caller, locate_caller, locate_error
+from kvctl.extensions.simulate.faults.cluster import FaultyCluster
+from kvctl.extensions.simulate.faults.expiries import Expiries
+from kvctl.extensions.simulate.faults.late_start import HURRIED_LATENCY_S, StartGate
+from kvctl.extensions.simulate.faults.restarts import Restarts
+from kvctl.extensions.simulate.faults.schedule import STARTUP_MS, Schedule
+from kvctl.extensions.simulate.faults.step_log import StepLog
+from kvctl.extensions.simulate.runs.process import Process
+from kvctl.extensions.simulate.timeline.events import FAULT, Event
+from kvctl.extensions.simulate.timeline.locations import (
+    Line,
+    find_caller,
+    locate_caller,
+    locate_error,
+)
+from kvctl.extensions.simulated_cluster.clock import SimulatedClock
+from kvctl.extensions.simulated_cluster.driver import Driver, Scheduler
+from kvctl.extensions.simulated_cluster.tasks import Task, TaskKilled
 from kvctl_node.config import ClusterConfig
 
 __tracebackhide__ = True

@@ -7,8 +7,8 @@ from collections.abc import Collection, Hashable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from kvctl.simtest.faults.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S
-from kvctl.simtest.faults.kinds import (
+from kvctl.extensions.simulate.faults.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S
+from kvctl.extensions.simulate.faults.kinds import (
     ORDINARY_PAUSE_S_MAX,
     SERVER_FAULTS,
     Action,
@@ -17,10 +17,10 @@ from kvctl.simtest.faults.kinds import (
     Step,
     Until,
 )
-from kvctl.simtest.faults.step_log import Site
-from kvctl.simtest.runs.run import Actor, Run
-from kvctl.simtest.timeline.events import FAULT, Event
-from kvctl.simtest.timeline.locations import locate_caller
+from kvctl.extensions.simulate.faults.step_log import Site
+from kvctl.extensions.simulate.runs.run import Actor, Run
+from kvctl.extensions.simulate.timeline.events import FAULT, Event
+from kvctl.extensions.simulate.timeline.locations import locate_caller
 
 __tracebackhide__ = True
 

@@ -25,11 +25,11 @@ import time_machine
 
 from kvctl.client.thread_slot import ThreadSlot
 from kvctl.errors import SimulationError
-from kvctl.simtest.runs.run import Actor, Run, current_actor
-from kvctl.simtest.runs.steps import sleep
-from kvctl.simtest.runtime.builtin_hooks import BuiltinHook, find_builtin
-from kvctl.simtest.runtime.patches import Function, redirect
-from kvctl.simtest.timeline.locations import is_application
+from kvctl.extensions.simulate.runs.run import Actor, Run, current_actor
+from kvctl.extensions.simulate.runs.steps import sleep
+from kvctl.extensions.simulate.runtime.builtin_hooks import BuiltinHook, find_builtin
+from kvctl.extensions.simulate.runtime.patches import Function, redirect
+from kvctl.extensions.simulate.timeline.locations import is_application
 
 __tracebackhide__ = True
 

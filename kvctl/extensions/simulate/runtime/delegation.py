@@ -29,10 +29,10 @@ from threading import Thread, current_thread
 from types import FrameType
 from typing import Any, NamedTuple
 
-from kvctl.simtest.runs.run import Actor, current_actor
-from kvctl.simtest.runtime.locks import Lock, SharedQueue, real_threads
-from kvctl.simtest.runtime.patches import Function, observe
-from kvctl.simtest.timeline.locations import locate_caller
+from kvctl.extensions.simulate.runs.run import Actor, current_actor
+from kvctl.extensions.simulate.runtime.locks import Lock, SharedQueue, real_threads
+from kvctl.extensions.simulate.runtime.patches import Function, observe
+from kvctl.extensions.simulate.timeline.locations import locate_caller
 
 __tracebackhide__ = True
 

@@ -19,10 +19,10 @@ from types import BuiltinMethodType
 from typing import Any
 from unittest import mock
 
-from kvctl.simtest.runs.run import current_actor
-from kvctl.simtest.runtime.locks import Lock, RLock, SharedQueue, acquire_semaphore
-from kvctl.simtest.runtime.patches import wrap
-from kvctl.simtest.timeline.locations import is_application
+from kvctl.extensions.simulate.runs.run import current_actor
+from kvctl.extensions.simulate.runtime.locks import Lock, RLock, SharedQueue, acquire_semaphore
+from kvctl.extensions.simulate.runtime.patches import wrap
+from kvctl.extensions.simulate.timeline.locations import is_application
 
 __tracebackhide__ = True
 

@@ -17,11 +17,11 @@ from contextlib import suppress
 from contextvars import Context
 from typing import Any
 
-from kvctl.sim.tasks import KILL_ATTEMPTS_MAX, Signal, TaskKilled
-from kvctl.simtest.faults.kinds import Action
-from kvctl.simtest.runs.run import Actor, current_actor
-from kvctl.simtest.runs.steps import sleep, take_step
-from kvctl.simtest.timeline.locations import find_caller, locate_error
+from kvctl.extensions.simulate.faults.kinds import Action
+from kvctl.extensions.simulate.runs.run import Actor, current_actor
+from kvctl.extensions.simulate.runs.steps import sleep, take_step
+from kvctl.extensions.simulate.timeline.locations import find_caller, locate_error
+from kvctl.extensions.simulated_cluster.tasks import KILL_ATTEMPTS_MAX, Signal, TaskKilled
 
 __tracebackhide__ = True
 

@@ -21,8 +21,8 @@ from operator import methodcaller
 from types import GeneratorType
 from typing import Any
 
-from kvctl.simtest.runs.run import Run, current_actor
-from kvctl.simtest.timeline.locations import is_attributable, is_user_code
+from kvctl.extensions.simulate.runs.run import Run, current_actor
+from kvctl.extensions.simulate.timeline.locations import is_attributable, is_user_code
 
 __tracebackhide__ = True
 

@@ -15,9 +15,9 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
-from kvctl.sim.tasks import Signal, TaskThread
-from kvctl.simtest.runs.run import Actor, current_actor
-from kvctl.simtest.timeline.locations import is_user_code, locate_caller
+from kvctl.extensions.simulate.runs.run import Actor, current_actor
+from kvctl.extensions.simulate.timeline.locations import is_user_code, locate_caller
+from kvctl.extensions.simulated_cluster.tasks import Signal, TaskThread
 
 __tracebackhide__ = True
 

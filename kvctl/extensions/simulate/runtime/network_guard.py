@@ -13,9 +13,9 @@ from ssl import SSLSocket
 from typing import Any, Literal
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.runs.run import Actor, Run
-from kvctl.simtest.runtime.patches import observe
-from kvctl.simtest.timeline.locations import locate_caller
+from kvctl.extensions.simulate.runs.run import Actor, Run
+from kvctl.extensions.simulate.runtime.patches import observe
+from kvctl.extensions.simulate.timeline.locations import locate_caller
 
 __tracebackhide__ = True
 

@@ -18,9 +18,9 @@ from unittest import mock
 
 from kvctl.client.request_loop import RequestLoop
 from kvctl.errors import SimulationError
-from kvctl.sim.client_links import SimulatedTransport
-from kvctl.simtest.runs.run import Actor, current_actor
-from kvctl.simtest.runtime.event_loop import SimulatedEventLoop, as_completed
+from kvctl.extensions.simulate.runs.run import Actor, current_actor
+from kvctl.extensions.simulate.runtime.event_loop import SimulatedEventLoop, as_completed
+from kvctl.extensions.simulated_cluster.client_links import SimulatedTransport
 
 __tracebackhide__ = True
 

@@ -6,8 +6,8 @@ import math
 import select
 from typing import Any, Protocol
 
-from kvctl.sim.tasks import Signal
-from kvctl.simtest.runs.run import Actor, Run, actor_of
+from kvctl.extensions.simulate.runs.run import Actor, Run, actor_of
+from kvctl.extensions.simulated_cluster.tasks import Signal
 
 __tracebackhide__ = True
 

@@ -19,10 +19,10 @@ from unittest import mock
 
 import psutil
 
-from kvctl.simtest.runs.run import Actor, current_actor
-from kvctl.simtest.runtime.builtin_hooks import BuiltinHook
-from kvctl.simtest.runtime.patches import Function, wrap
-from kvctl.simtest.timeline.locations import is_application, is_user_code
+from kvctl.extensions.simulate.runs.run import Actor, current_actor
+from kvctl.extensions.simulate.runtime.builtin_hooks import BuiltinHook
+from kvctl.extensions.simulate.runtime.patches import Function, wrap
+from kvctl.extensions.simulate.timeline.locations import is_application, is_user_code
 
 __tracebackhide__ = True
 

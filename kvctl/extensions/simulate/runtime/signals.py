@@ -15,9 +15,9 @@ from functools import partial
 from typing import Any
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.runs.run import Actor
-from kvctl.simtest.runtime.patches import Function, redirect, wrap
-from kvctl.simtest.runtime.process_ids import find_function
+from kvctl.extensions.simulate.runs.run import Actor
+from kvctl.extensions.simulate.runtime.patches import Function, redirect, wrap
+from kvctl.extensions.simulate.runtime.process_ids import find_function
 
 __tracebackhide__ = True
 

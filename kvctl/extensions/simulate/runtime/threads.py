@@ -17,11 +17,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 from unittest import mock
 
-from kvctl.sim.tasks import Signal
-from kvctl.simtest.runs.run import Actor, actor_of, current_actor
-from kvctl.simtest.runtime.earlier_locks import simulated_locks
-from kvctl.simtest.runtime.patches import Function, observe, wrap
-from kvctl.simtest.timeline.locations import locate_error
+from kvctl.extensions.simulate.runs.run import Actor, actor_of, current_actor
+from kvctl.extensions.simulate.runtime.earlier_locks import simulated_locks
+from kvctl.extensions.simulate.runtime.patches import Function, observe, wrap
+from kvctl.extensions.simulate.timeline.locations import locate_error
+from kvctl.extensions.simulated_cluster.tasks import Signal
 
 __tracebackhide__ = True
 

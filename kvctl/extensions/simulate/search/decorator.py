@@ -15,23 +15,23 @@ from kvctl.cluster.argument_types import with_checked_arguments
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import SimulationError
-from kvctl.simtest.adapters.asgi import simulated_asgi
-from kvctl.simtest.faults.kinds import NODE_FAULTS, check_server_faults, parse_kinds
-from kvctl.simtest.faults.schedule import parse_schedule
-from kvctl.simtest.redis.earlier_threads import EarlierThreads
-from kvctl.simtest.redis.server_choice import fakeredis_problem, simulated_redis
-from kvctl.simtest.runs.run import ClusterNeededError, Limits, current_actor
-from kvctl.simtest.runtime.clocks import simulated_clocks
-from kvctl.simtest.runtime.finalizers import manual_collections
-from kvctl.simtest.runtime.network_guard import NetworkPolicy, guard_network
-from kvctl.simtest.runtime.patches import simulated_stdlib
-from kvctl.simtest.runtime.process_ids import simulated_process_ids
-from kvctl.simtest.runtime.signals import simulated_signals
-from kvctl.simtest.runtime.threads import simulated_threads
-from kvctl.simtest.search.excuses import has_outage
-from kvctl.simtest.search.runners import failing_subtests, output_marker, wrap_test
-from kvctl.simtest.search.searcher import Search
-from kvctl.simtest.search.simulation import Simulation
+from kvctl.extensions.simulate.adapters.asgi import simulated_asgi
+from kvctl.extensions.simulate.faults.kinds import NODE_FAULTS, check_server_faults, parse_kinds
+from kvctl.extensions.simulate.faults.schedule import parse_schedule
+from kvctl.extensions.simulate.redis.earlier_threads import EarlierThreads
+from kvctl.extensions.simulate.redis.server_choice import fakeredis_problem, simulated_redis
+from kvctl.extensions.simulate.runs.run import ClusterNeededError, Limits, current_actor
+from kvctl.extensions.simulate.runtime.clocks import simulated_clocks
+from kvctl.extensions.simulate.runtime.finalizers import manual_collections
+from kvctl.extensions.simulate.runtime.network_guard import NetworkPolicy, guard_network
+from kvctl.extensions.simulate.runtime.patches import simulated_stdlib
+from kvctl.extensions.simulate.runtime.process_ids import simulated_process_ids
+from kvctl.extensions.simulate.runtime.signals import simulated_signals
+from kvctl.extensions.simulate.runtime.threads import simulated_threads
+from kvctl.extensions.simulate.search.excuses import has_outage
+from kvctl.extensions.simulate.search.runners import failing_subtests, output_marker, wrap_test
+from kvctl.extensions.simulate.search.searcher import Search
+from kvctl.extensions.simulate.search.simulation import Simulation
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError

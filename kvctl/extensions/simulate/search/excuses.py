@@ -13,11 +13,11 @@ import traceback
 from collections.abc import Sequence
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.faults.expiries import WAIT_S_MAX
-from kvctl.simtest.faults.kinds import Kind
-from kvctl.simtest.faults.schedule import Schedule
-from kvctl.simtest.runs.run import Actor, Run
-from kvctl.simtest.timeline.locations import is_application, is_user_code
+from kvctl.extensions.simulate.faults.expiries import WAIT_S_MAX
+from kvctl.extensions.simulate.faults.kinds import Kind
+from kvctl.extensions.simulate.faults.schedule import Schedule
+from kvctl.extensions.simulate.runs.run import Actor, Run
+from kvctl.extensions.simulate.timeline.locations import is_application, is_user_code
 
 _MESSAGE_CHARS_MAX = 200
 _RAISE = dis.opmap["RAISE_VARARGS"]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvctl.simtest.runs.run import Run
-from kvctl.simtest.timeline.events import Event
-from kvctl.simtest.timeline.summaries import short_repr
+from kvctl.extensions.simulate.runs.run import Run
+from kvctl.extensions.simulate.timeline.events import Event
+from kvctl.extensions.simulate.timeline.summaries import short_repr
 
 LISTED_KEYS_MAX = 5
 

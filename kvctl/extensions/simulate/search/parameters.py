@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from inspect import Parameter
 
-from kvctl.simtest.timeline.locations import is_redis_client
+from kvctl.extensions.simulate.timeline.locations import is_redis_client
 
 
 def client_parameter(function: Callable[..., object], *, has_redis: bool) -> Parameter | None:

@@ -15,9 +15,9 @@ from dataclasses import replace
 from itertools import zip_longest
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.runs.run import Run
-from kvctl.simtest.timeline.events import Event, render
-from kvctl.simtest.timeline.time_ordered_ids import mask_key, mask_text
+from kvctl.extensions.simulate.runs.run import Run
+from kvctl.extensions.simulate.timeline.events import Event, render
+from kvctl.extensions.simulate.timeline.time_ordered_ids import mask_key, mask_text
 
 __tracebackhide__ = True
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 
 from kvctl.errors import SimulationError
-from kvctl.sim.hosts import WALL_START_MS
-from kvctl.simtest.faults.schedule import format_time
-from kvctl.simtest.runs.run import Failure, Run
-from kvctl.simtest.search.excuses import find_connection_error
-from kvctl.simtest.timeline.events import render
-from kvctl.simtest.timeline.locations import is_application, is_redis_client
+from kvctl.extensions.simulate.faults.schedule import format_time
+from kvctl.extensions.simulate.runs.run import Failure, Run
+from kvctl.extensions.simulate.search.excuses import find_connection_error
+from kvctl.extensions.simulate.timeline.events import render
+from kvctl.extensions.simulate.timeline.locations import is_application, is_redis_client
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 from kvctl.text.plural import pluralize
 
 _SQLITE_BUSY = "database is locked"

@@ -11,11 +11,11 @@ from functools import cache, wraps
 from typing import Any, TextIO
 from unittest import TestCase
 
-from kvctl.simtest.notes import OUTPUT_HEADING, REDIS_TEST_ATTRIBUTE, simulates_redis
-from kvctl.simtest.redis.setup_writes import as_current_setup, recorded_writes
-from kvctl.simtest.runs.run import Actor
-from kvctl.simtest.runtime.patches import Function, wrap
-from kvctl.simtest.search.simulation import Simulation
+from kvctl.extensions.simulate.notes import OUTPUT_HEADING, REDIS_TEST_ATTRIBUTE, simulates_redis
+from kvctl.extensions.simulate.redis.setup_writes import as_current_setup, recorded_writes
+from kvctl.extensions.simulate.runs.run import Actor
+from kvctl.extensions.simulate.runtime.patches import Function, wrap
+from kvctl.extensions.simulate.search.simulation import Simulation
 from kvctl_node.errors import InvalidRequestError
 
 __tracebackhide__ = True

@@ -10,35 +10,35 @@ from functools import partial
 
 from kvctl.client.async_client import simulated_connect_async
 from kvctl.client.client import simulated_connect
-from kvctl.simtest.adapters.traced_async_client import TracedAsyncClient
-from kvctl.simtest.faults.kinds import Kind
-from kvctl.simtest.faults.random_schedule import RandomSchedule, SearchPlan
-from kvctl.simtest.faults.schedule import Schedule
-from kvctl.simtest.faults.step_log import StepLog
-from kvctl.simtest.notes import publish_coverage, publish_note
-from kvctl.simtest.redis.earlier_threads import EarlierThreads
-from kvctl.simtest.redis.server_choice import ServeRedis
-from kvctl.simtest.redis.setup_writes import setup_keys
-from kvctl.simtest.runs.execution import execute
-from kvctl.simtest.runs.run import ClusterNeededError, Limits, Run, actor_of
-from kvctl.simtest.runtime.delegation import context_sender
-from kvctl.simtest.runtime.finalizers import finalize_garbage
-from kvctl.simtest.runtime.locks import await_real_threads
-from kvctl.simtest.runtime.network_guard import reject_network_only
-from kvctl.simtest.search.excuses import describe, has_crashed, has_outage
-from kvctl.simtest.search.missing_setup import describe_missing_setup
-from kvctl.simtest.search.replay_check import (
+from kvctl.extensions.simulate.adapters.traced_async_client import TracedAsyncClient
+from kvctl.extensions.simulate.faults.kinds import Kind
+from kvctl.extensions.simulate.faults.random_schedule import RandomSchedule, SearchPlan
+from kvctl.extensions.simulate.faults.schedule import Schedule
+from kvctl.extensions.simulate.faults.step_log import StepLog
+from kvctl.extensions.simulate.notes import publish_coverage, publish_note
+from kvctl.extensions.simulate.redis.earlier_threads import EarlierThreads
+from kvctl.extensions.simulate.redis.server_choice import ServeRedis
+from kvctl.extensions.simulate.redis.setup_writes import setup_keys
+from kvctl.extensions.simulate.runs.execution import execute
+from kvctl.extensions.simulate.runs.run import ClusterNeededError, Limits, Run, actor_of
+from kvctl.extensions.simulate.runtime.delegation import context_sender
+from kvctl.extensions.simulate.runtime.finalizers import finalize_garbage
+from kvctl.extensions.simulate.runtime.locks import await_real_threads
+from kvctl.extensions.simulate.runtime.network_guard import reject_network_only
+from kvctl.extensions.simulate.search.excuses import describe, has_crashed, has_outage
+from kvctl.extensions.simulate.search.missing_setup import describe_missing_setup
+from kvctl.extensions.simulate.search.replay_check import (
     WarmUps,
     describe_changed_id,
     difference,
     keyless_requests,
 )
-from kvctl.simtest.search.report import report
-from kvctl.simtest.search.runners import is_failure
-from kvctl.simtest.search.shrinking import reruns, shrink, symptom
-from kvctl.simtest.search.simulation import Simulation, complete
-from kvctl.simtest.search.systematic import SystematicSearch
-from kvctl.simtest.search.vacuous_pass import Evidence
+from kvctl.extensions.simulate.search.report import report
+from kvctl.extensions.simulate.search.runners import is_failure
+from kvctl.extensions.simulate.search.shrinking import reruns, shrink, symptom
+from kvctl.extensions.simulate.search.simulation import Simulation, complete
+from kvctl.extensions.simulate.search.systematic import SystematicSearch
+from kvctl.extensions.simulate.search.vacuous_pass import Evidence
 from kvctl_node.config import ClusterConfig
 
 __tracebackhide__ = True

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from kvctl.check.shrink import minimize
-from kvctl.simtest.faults.kinds import CRASH_AFTER_REQUEST_S, Action, Fault, Kind, Step
-from kvctl.simtest.faults.schedule import Schedule
-from kvctl.simtest.faults.step_log import LogicalRequest
-from kvctl.simtest.runs.run import Run
+from kvctl.extensions.check.shrink import minimize
+from kvctl.extensions.simulate.faults.kinds import CRASH_AFTER_REQUEST_S, Action, Fault, Kind, Step
+from kvctl.extensions.simulate.faults.schedule import Schedule
+from kvctl.extensions.simulate.faults.step_log import LogicalRequest
+from kvctl.extensions.simulate.runs.run import Run
 
 __tracebackhide__ = True
 

@@ -12,18 +12,18 @@ from typing import Any
 
 from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
 from kvctl.errors import ClusterUnreachableError, SimulationError
-from kvctl.simtest.adapters.traced_async_client import TracedAsyncClient
-from kvctl.simtest.adapters.traced_client import RunClient, TracedClient
-from kvctl.simtest.faults.cluster import CONVERGENCE_TIMEOUT_S
-from kvctl.simtest.faults.kinds import Action
-from kvctl.simtest.faults.late_start import HURRIED_LATENCY_S, START_S_MAX
-from kvctl.simtest.faults.schedule import LateStart
-from kvctl.simtest.runs.process import Process
-from kvctl.simtest.runs.run import Actor, Run, actor_of
-from kvctl.simtest.runs.steps import inject_initial_fault, take_step
-from kvctl.simtest.runtime.event_loop import SimulatedEventLoop
-from kvctl.simtest.search.parameters import client_parameter
-from kvctl.simtest.timeline.summaries import short_repr
+from kvctl.extensions.simulate.adapters.traced_async_client import TracedAsyncClient
+from kvctl.extensions.simulate.adapters.traced_client import RunClient, TracedClient
+from kvctl.extensions.simulate.faults.cluster import CONVERGENCE_TIMEOUT_S
+from kvctl.extensions.simulate.faults.kinds import Action
+from kvctl.extensions.simulate.faults.late_start import HURRIED_LATENCY_S, START_S_MAX
+from kvctl.extensions.simulate.faults.schedule import LateStart
+from kvctl.extensions.simulate.runs.process import Process
+from kvctl.extensions.simulate.runs.run import Actor, Run, actor_of
+from kvctl.extensions.simulate.runs.steps import inject_initial_fault, take_step
+from kvctl.extensions.simulate.runtime.event_loop import SimulatedEventLoop
+from kvctl.extensions.simulate.search.parameters import client_parameter
+from kvctl.extensions.simulate.timeline.summaries import short_repr
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
 __tracebackhide__ = True

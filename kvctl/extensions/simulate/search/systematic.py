@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from kvctl.simtest.faults.kinds import CRASH_AFTER_REQUEST_S, Action, Fault, Kind
-from kvctl.simtest.faults.schedule import Schedule
-from kvctl.simtest.faults.step_log import LoggedStep, StepLog
+from kvctl.extensions.simulate.faults.kinds import CRASH_AFTER_REQUEST_S, Action, Fault, Kind
+from kvctl.extensions.simulate.faults.schedule import Schedule
+from kvctl.extensions.simulate.faults.step_log import LoggedStep, StepLog
 from kvctl.text.plural import pluralize
 
 RANDOM_RUNS_PER_SYSTEMATIC_RUN = 2

@@ -6,7 +6,7 @@ import warnings
 from collections.abc import Sequence
 
 from kvctl.errors import SimulationError
-from kvctl.simtest.runs.run import Run
+from kvctl.extensions.simulate.runs.run import Run
 from kvctl.text.plural import pluralize
 
 __tracebackhide__ = True

@@ -6,7 +6,7 @@ import reprlib
 
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult, IncrementResult, PutResult
-from kvctl.simtest.timeline.time_ordered_ids import ID, elide
+from kvctl.extensions.simulate.timeline.time_ordered_ids import ID, elide
 from kvctl.text.plural import pluralize
 
 

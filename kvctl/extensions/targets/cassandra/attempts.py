@@ -61,8 +61,12 @@ from cassandra.pool import Host
 from cassandra.protocol import IsBootstrappingErrorMessage, OverloadedErrorMessage, ServerError
 from cassandra.query import BoundStatement
 
-from kvctl.stores.cassandra.failures import describe_error, is_auth_outage, translate_error
-from kvctl.stores.cassandra.routing import describe_no_coordinator
+from kvctl.extensions.targets.cassandra.failures import (
+    describe_error,
+    is_auth_outage,
+    translate_error,
+)
+from kvctl.extensions.targets.cassandra.routing import describe_no_coordinator
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 SPECULATION_DELAY_S = 0.5

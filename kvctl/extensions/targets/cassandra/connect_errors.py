@@ -11,7 +11,11 @@ from typing import Any
 from cassandra import AuthenticationFailed, DriverException
 from cassandra.connection import ConnectionShutdown
 
-from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT, describe_error, is_auth_outage
+from kvctl.extensions.targets.cassandra.failures import (
+    AUTH_OUTAGE_HINT,
+    describe_error,
+    is_auth_outage,
+)
 from kvctl_node.errors import UnavailableError
 
 LOGIN_HINT = "see `kvctl help cassandra-reference` for how to set the username and password"

@@ -20,23 +20,26 @@ from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, S
 from cassandra.policies import ConstantReconnectionPolicy, RetryPolicy
 from cassandra.query import tuple_factory
 
-from kvctl.stores.cassandra.auth import (
+from kvctl.extensions.targets.cassandra.auth import (
     given_credentials,
     is_local_cluster,
     load_credentials,
     load_tls_context,
 )
-from kvctl.stores.cassandra.connect_errors import connection_error
-from kvctl.stores.cassandra.direct_endpoints import DirectEndPoint, DirectEndPointFactory
-from kvctl.stores.cassandra.driver_cluster import DriverCluster
-from kvctl.stores.cassandra.failures import (
+from kvctl.extensions.targets.cassandra.connect_errors import connection_error
+from kvctl.extensions.targets.cassandra.direct_endpoints import (
+    DirectEndPoint,
+    DirectEndPointFactory,
+)
+from kvctl.extensions.targets.cassandra.driver_cluster import DriverCluster
+from kvctl.extensions.targets.cassandra.failures import (
     DRIVER_ERRORS,
     describe_error,
     is_auth_outage,
     translate_error,
 )
-from kvctl.stores.cassandra.routing import routing_policy
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.targets.cassandra.routing import routing_policy
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 

@@ -17,8 +17,11 @@ from weakref import WeakSet
 from cassandra import AuthenticationFailed
 from cassandra.cluster import Cluster
 
-from kvctl.stores.cassandra.connect_errors import LoginUncheckedError, rejects_credentials
-from kvctl.stores.cassandra.failures import describe_error
+from kvctl.extensions.targets.cassandra.connect_errors import (
+    LoginUncheckedError,
+    rejects_credentials,
+)
+from kvctl.extensions.targets.cassandra.failures import describe_error
 
 LOGIN_BACKOFF_S = 0.5
 LOGIN_BACKOFF_MAX_S = 4.0

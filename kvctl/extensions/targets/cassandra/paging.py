@@ -17,7 +17,7 @@ from cassandra.cluster import ResultSet, Session
 from cassandra.pool import Host
 from cassandra.query import BoundStatement, PreparedStatement
 
-from kvctl.stores.cassandra.attempts import Kind, Request
+from kvctl.extensions.targets.cassandra.attempts import Kind, Request
 from kvctl_node.errors import StoreError, UnavailableError
 
 Row = tuple[Any, ...]

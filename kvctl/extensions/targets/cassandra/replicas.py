@@ -14,8 +14,8 @@ from cassandra.cluster import Session
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.query import SimpleStatement, TraceUnavailable
 
-from kvctl.stores.cassandra.connection import REQUEST_TIMEOUT_S
-from kvctl.stores.cassandra.failures import DRIVER_ERRORS, translate_error
+from kvctl.extensions.targets.cassandra.connection import REQUEST_TIMEOUT_S
+from kvctl.extensions.targets.cassandra.failures import DRIVER_ERRORS, translate_error
 from kvctl_node.errors import UnavailableError
 
 # Trace events of Cassandra's `AbstractReadExecutor`, which traces only remote replica reads.

@@ -8,7 +8,7 @@ from typing import Any
 from cassandra.cluster import Session
 from cassandra.policies import DCAwareRoundRobinPolicy, HostDistance, TokenAwarePolicy
 
-from kvctl.stores.cassandra.connect_errors import handshake_error
+from kvctl.extensions.targets.cassandra.connect_errors import handshake_error
 
 
 class RandomReplicaPolicy(TokenAwarePolicy):  # type: ignore[misc]  # the driver has no types

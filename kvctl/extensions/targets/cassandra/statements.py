@@ -9,9 +9,13 @@ from cassandra import ConsistencyLevel, OperationTimedOut
 from cassandra.cluster import NoHostAvailable, Session
 from cassandra.query import PreparedStatement
 
-from kvctl.stores.cassandra.failures import DRIVER_ERRORS, is_auth_outage, translate_error
-from kvctl.stores.cassandra.routing import describe_no_coordinator
-from kvctl.stores.cassandra.ttl import ttl_until
+from kvctl.extensions.targets.cassandra.failures import (
+    DRIVER_ERRORS,
+    is_auth_outage,
+    translate_error,
+)
+from kvctl.extensions.targets.cassandra.routing import describe_no_coordinator
+from kvctl.extensions.targets.cassandra.ttl import ttl_until
 from kvctl_node.errors import StoreError, UnavailableError
 
 Statement = TypeVar("Statement")

@@ -20,18 +20,18 @@ from cassandra.pool import Host
 from cassandra.query import PreparedStatement
 from cassandra.timestamps import MonotonicTimestampGenerator
 
-from kvctl.stores.base import ReadResult, Store, StoreRecord, StoreRequest, encode_key
-from kvctl.stores.cassandra.attempts import Kind, Request
-from kvctl.stores.cassandra.failures import DRIVER_ERRORS
-from kvctl.stores.cassandra.paging import scan
-from kvctl.stores.cassandra.statements import (
+from kvctl.extensions.targets.base import ReadResult, Store, StoreRecord, StoreRequest, encode_key
+from kvctl.extensions.targets.cassandra.attempts import Kind, Request
+from kvctl.extensions.targets.cassandra.failures import DRIVER_ERRORS
+from kvctl.extensions.targets.cassandra.paging import scan
+from kvctl.extensions.targets.cassandra.statements import (
     Writes,
     choose_write,
     prepare,
     setup_error,
     write_queries,
 )
-from kvctl.stores.cassandra.ttl import TTL_COLUMNS, expiry_from_ttl
+from kvctl.extensions.targets.cassandra.ttl import TTL_COLUMNS, expiry_from_ttl
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 

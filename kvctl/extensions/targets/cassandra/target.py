@@ -18,16 +18,25 @@ from cassandra import ConsistencyLevel
 from cassandra.cluster import Session
 from cassandra.query import SimpleStatement
 
-from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import Store, encode_key
-from kvctl.stores.cassandra import schema
-from kvctl.stores.cassandra.connection import apply_schema, open_session, wait_for_result
-from kvctl.stores.cassandra.levels import CONSISTENCY_LEVELS
-from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_differ
-from kvctl.stores.cassandra.store import CassandraStore, HostClock, Statements, prepare_statements
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.process_faults import ExternalTarget
-from kvctl.stores.target import (
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.base import Store, encode_key
+from kvctl.extensions.targets.cassandra import schema
+from kvctl.extensions.targets.cassandra.connection import (
+    apply_schema,
+    open_session,
+    wait_for_result,
+)
+from kvctl.extensions.targets.cassandra.levels import CONSISTENCY_LEVELS
+from kvctl.extensions.targets.cassandra.replicas import UnknownTraceFormatError, replicas_differ
+from kvctl.extensions.targets.cassandra.store import (
+    CassandraStore,
+    HostClock,
+    Statements,
+    prepare_statements,
+)
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.process_faults import ExternalTarget
+from kvctl.extensions.targets.target import (
     EVENTUAL_GUARANTEES,
     QUORUM_GUARANTEES,
     FaultLifecycle,

@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.analysis.cluster_view.client_runs import extend_runs
 from kvctl.analysis.cluster_view.snapshot import LOAD_MAX, ClientRun, ClusterView, LoadSample
-from kvctl.analysis.failure_periods import Span
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.processes.client_load import SILENCE_MS, ClientLoad
 from kvctl_node.protocol.request_counts import RequestCounts
 

@@ -19,7 +19,7 @@ from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
-from tests.unit.analysis.incidents import History, two_kills
+from tests.unit.analysis.timeline.incidents import History, two_kills
 
 
 def rows(events: Sequence[NodeEvent]) -> list[tuple[int, str]]:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from kvctl.analysis.cluster_view.observation import Observation, OperationObservation, ProcessStatus
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX, REFUTATION_MS, STATE_CHANGES_MAX, Rates
-from kvctl.analysis.failure_periods import Span
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl_node.config import QuorumConfig
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from kvctl.analysis.impairments import Impairments, loses_requests_at_random
+from kvctl.analysis.health.impairments import Impairments, loses_requests_at_random
 from kvctl_node.membership.pace import Pace
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.ring.bypass import SlowNodes
-from tests.unit.analysis.injected_faults import between, slow_disk
+from tests.unit.analysis.health.injected_faults import between, slow_disk
 
 NODES = ("n1", "n2", "n3")
 

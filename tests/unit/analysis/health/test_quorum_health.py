@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.quorum_health import QuorumHealth, check_quorums, is_impaired
+from kvctl.analysis.health.quorum_health import QuorumHealth, check_quorums, is_impaired
 from kvctl.engine.reports import ClusterStatus, build_node_status
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.link_fault import CLIENT
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.topology.active_ring import ActiveRing
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, node_response
-from tests.unit.analysis.injected_faults import between
+from tests.unit.analysis.health.injected_faults import between
 
 SPECS = tuple(NodeSpec(name, f"tcp://127.0.0.1:{7000 + i}") for i, name in enumerate(NAMES))
 RING = PartitionMap(1, NO_PREVIOUS, NAMES, (NAMES[:3], NAMES[2:]))

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
-from kvctl.analysis.impairments import Impairments
-from kvctl.analysis.request_model import (
+from kvctl.analysis.health.impairments import Impairments
+from kvctl.analysis.health.request_model import (
     AVAILABLE,
     UNAVAILABLE,
     RangeAvailability,
@@ -26,7 +26,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
-from tests.unit.analysis.injected_faults import between, slow_disk
+from tests.unit.analysis.health.injected_faults import between, slow_disk
 
 DEGRADED = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.ALL)
 READ_ONLY = RangeAvailability(RangeHealth.BROKEN, ReadAvailability.ALL)

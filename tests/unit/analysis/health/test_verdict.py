@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.availability import request_model, ring_availability
 from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.observation import ClusterObservation, ProcessStatus
-from kvctl.analysis.request_model import AVAILABLE, UNAVAILABLE, RangeHealth
-from kvctl.analysis.verdict import verdict
+from kvctl.analysis.health.availability import request_model, ring_availability
+from kvctl.analysis.health.request_model import AVAILABLE, UNAVAILABLE, RangeHealth
+from kvctl.analysis.health.verdict import verdict
 from kvctl.engine.status_warnings import StatusWarning
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.copy_table import CopyRow, copy_rows, plain_rows
-from kvctl.analysis.key_verdict import describe_verdict
+from kvctl.analysis.keys.copy_table import CopyRow, copy_rows, plain_rows
+from kvctl.analysis.keys.key_verdict import describe_verdict
 from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl_node.causality.crdt import Updater
 from kvctl_node.causality.dvvset import (

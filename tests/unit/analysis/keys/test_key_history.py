@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.analysis.key_history import (
+from kvctl.analysis.keys.key_history import (
     describe_replication_event,
     describe_write,
     extract_writes,

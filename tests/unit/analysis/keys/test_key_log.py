@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.key_log import KeyLog
+from kvctl.analysis.keys.key_log import KeyLog
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, event
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.log_gaps import LogGaps
+from kvctl.analysis.keys.log_gaps import LogGaps
 from kvctl_node.protocol.events import NodeEvent
 
 

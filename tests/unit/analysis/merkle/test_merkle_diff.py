@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.merkle_diff import (
+from kvctl.analysis.merkle.merkle_diff import (
     LevelDiff,
     SubtreeDiff,
     TreeLevel,

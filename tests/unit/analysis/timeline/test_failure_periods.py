@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.failure_periods import (
+from kvctl.analysis.timeline.failure_periods import (
     BACKLOG_MS,
     PAUSE_MS_MIN,
     PERIOD_GAP_MAX_MS,

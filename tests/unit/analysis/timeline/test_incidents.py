@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.client_runs import RUNS_MAX, extend_runs
 from kvctl.analysis.cluster_view.snapshot import STALL_MS, LoadSample
-from kvctl.analysis.failure_periods import Span, merge_reports
-from kvctl.analysis.incidents import (
+from kvctl.analysis.timeline.failure_periods import Span, merge_reports
+from kvctl.analysis.timeline.incidents import (
     BLACKOUT_MS_MIN,
     SLOW_FACTOR,
     SLOW_MS_MIN,
@@ -30,7 +30,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     put_observation,
     view_after,
 )
-from tests.unit.analysis.incidents import History, to_ms
+from tests.unit.analysis.timeline.incidents import History, to_ms
 from tests.unit.dashboard.scripted_load import (
     HEALTHY,
     IDLE,

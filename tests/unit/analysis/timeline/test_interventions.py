@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.interventions import interventions
-from tests.unit.analysis.incidents import History, to_ms, two_kills
+from kvctl.analysis.timeline.interventions import interventions
+from tests.unit.analysis.timeline.incidents import History, to_ms, two_kills
 
 
 def test_each_command_has_one_label() -> None:

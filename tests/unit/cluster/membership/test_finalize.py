@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvctl.autoscaler.daemon import is_enabled
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.membership.finalize import _sync_capacities, _sync_quorum
 from kvctl.cluster.membership.local_deployment import discard_node
@@ -20,6 +19,7 @@ from kvctl.engine.change_request import reweight_request
 from kvctl.engine.config_diff import with_capacities
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
+from kvctl.extensions.autoscaler.daemon import is_enabled
 from kvctl.paths import cluster_directory
 from kvctl_node.config import AutoscaleConfig, QuorumConfig
 from kvctl_node.errors import ConfigError

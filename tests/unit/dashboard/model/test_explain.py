@@ -10,7 +10,13 @@ from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, SubtreeDiff, TreeLevel, TreePosition
+from kvctl.analysis.merkle.merkle_diff import (
+    KeyDiff,
+    LevelDiff,
+    SubtreeDiff,
+    TreeLevel,
+    TreePosition,
+)
 from kvctl.dashboard.model.explanations import (
     explain_comparison,
     explain_outage,

@@ -14,7 +14,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     node_response,
     view_after,
 )
-from tests.unit.analysis.incidents import to_ms
+from tests.unit.analysis.timeline.incidents import to_ms
 from tests.unit.dashboard.scripted_load import REJECTING, SERVING, ScriptedLoad
 
 

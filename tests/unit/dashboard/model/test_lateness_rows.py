@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from kvctl.dashboard.model.timeline_rows import folded_rows
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
-from tests.unit.analysis.incidents import History
+from tests.unit.analysis.timeline.incidents import History
 
 AROUND_N2 = "n2>n1 n1>n2 n2>n3 n3>n2"
 

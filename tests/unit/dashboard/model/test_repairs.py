@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, Observation, PairDifference
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.merkle_diff import TreeComparison
+from kvctl.analysis.merkle.merkle_diff import TreeComparison
 from kvctl.dashboard.model.repairs import (
     as_observed,
     as_of_comparison,

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
-from kvctl.analysis.write_clock import WriteClock, format_clock
+from kvctl.analysis.keys.write_clock import WriteClock, format_clock
 from kvctl.dashboard.model.sibling_clocks import (
     common_ancestor,
     find_shared_parts,

@@ -7,11 +7,11 @@ import pytest
 from kvctl.analysis.cluster_view.snapshot import LoadSample
 from kvctl.analysis.diagrams.space_time import ClientRow
 from kvctl.analysis.happened_before import sort_causally
-from kvctl.analysis.incidents import Incident
+from kvctl.analysis.timeline.incidents import Incident
 from kvctl.dashboard.model.timeline_rows import folded_rows
 from kvctl_node.protocol.request_counts import RequestCounts
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
-from tests.unit.analysis.incidents import History, to_ms, two_kills
+from tests.unit.analysis.timeline.incidents import History, to_ms, two_kills
 
 
 def rows(history: History) -> list[tuple[float, str]]:

@@ -11,7 +11,7 @@ from itertools import pairwise
 
 import pytest
 
-from kvctl.autoscaler.policy import (
+from kvctl.extensions.autoscaler.policy import (
     COOLDOWN_S,
     IN,
     OUT,

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from kvctl.autoscaler import sampler as module
-from kvctl.autoscaler.daemon import busiest_dc
-from kvctl.autoscaler.policy import Blocker, NodeLoad
-from kvctl.autoscaler.sampler import Sampler
 from kvctl.engine.reports import ClusterStatus
+from kvctl.extensions.autoscaler import sampler as module
+from kvctl.extensions.autoscaler.daemon import busiest_dc
+from kvctl.extensions.autoscaler.policy import Blocker, NodeLoad
+from kvctl.extensions.autoscaler.sampler import Sampler
 from kvctl_node.config import AutoscaleConfig, ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot, TrafficSnapshot, TransportSnapshot

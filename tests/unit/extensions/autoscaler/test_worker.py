@@ -7,11 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.autoscaler.daemon import Worker
-from kvctl.autoscaler.policy import OUT, STAY, Blocker, Decision, Sample
 from kvctl.cluster.membership.manager import NotStartedError
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
 from kvctl.errors import NameTakenError, PortTakenError, WaitTimeoutError
+from kvctl.extensions.autoscaler.daemon import Worker
+from kvctl.extensions.autoscaler.policy import OUT, STAY, Blocker, Decision, Sample
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
 

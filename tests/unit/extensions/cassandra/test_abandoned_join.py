@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cassandra.local import membership
-from kvctl.cassandra.local.cluster_directory import JoinMode
+from kvctl.extensions.cassandra.local import membership
+from kvctl.extensions.cassandra.local.cluster_directory import JoinMode
 
 
 @pytest.mark.parametrize(

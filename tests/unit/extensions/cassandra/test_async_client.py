@@ -13,8 +13,8 @@ from unittest.mock import Mock
 import pytest
 
 import kvctl
-from kvctl.cassandra.async_client import AsyncCassandraClient
 from kvctl.client.client import BaseClient
+from kvctl.extensions.cassandra.async_client import AsyncCassandraClient
 from tests.support.waiting import DEADLINE_S
 
 URL = "cassandra://127.0.0.1:1/shop"

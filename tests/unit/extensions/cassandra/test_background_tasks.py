@@ -7,15 +7,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cassandra.local import background_tasks, cluster_directory, membership
-from kvctl.cassandra.local.cluster_directory import (
+from kvctl.engine.caller import Caller
+from kvctl.extensions.cassandra.local import background_tasks, cluster_directory, membership
+from kvctl.extensions.cassandra.local.cluster_directory import (
     CassandraDirectory,
     LocalCluster,
     LocalState,
     PendingChange,
     write_document,
 )
-from kvctl.engine.caller import Caller
 from kvctl.processes.supervisor import START
 
 

@@ -8,12 +8,12 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.cassandra.local.check_target import LocalCassandraTarget
-from kvctl.cassandra.local.engine import LocalCassandraEngine
 from kvctl.errors import WaitTimeoutError
+from kvctl.extensions.cassandra.local.check_target import LocalCassandraTarget
+from kvctl.extensions.cassandra.local.engine import LocalCassandraEngine
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.processes.discovery import GRACE_S
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import RequestOptions
 from kvctl.text.store_url import parse_url
 from kvctl_node.config import NodeSpec
 from tests.support.cassandra_session import RingSession
@@ -24,8 +24,12 @@ N2, N3 = "127.0.0.1:9042", "127.0.0.1:9043"
 @pytest.fixture
 def session(monkeypatch):
     session = RingSession()
-    monkeypatch.setattr("kvctl.stores.cassandra.target.open_session", Mock(return_value=session))
-    monkeypatch.setattr("kvctl.stores.cassandra.schema.missing_definition", lambda *_: [])
+    monkeypatch.setattr(
+        "kvctl.extensions.targets.cassandra.target.open_session", Mock(return_value=session)
+    )
+    monkeypatch.setattr(
+        "kvctl.extensions.targets.cassandra.schema.missing_definition", lambda *_: []
+    )
     return session
 
 
@@ -94,7 +98,7 @@ def test_only_hints_for_a_member_of_the_ring_prevent_convergence(
             rows = [(host_id, 1) for host_id in hinted]
         return Mock(result=lambda: rows)
 
-    monkeypatch.setattr("kvctl.stores.process_faults.poll", Mock(return_value=[None]))
+    monkeypatch.setattr("kvctl.extensions.targets.process_faults.poll", Mock(return_value=[None]))
     session.execute_async, hinted = execute_async, ["a node that failed to join"]
     target.wait_for_convergence(timeout_s=60)
     assert [wait.args for wait in engine.wait.mock_calls] == [("ready",), ("hints=0",)]

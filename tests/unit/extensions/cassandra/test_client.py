@@ -12,11 +12,11 @@ pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 from cassandra import ConsistencyLevel, InvalidRequest
 
 import kvctl
-from kvctl.cassandra.client import CassandraClient
-from kvctl.cassandra.connection import LIMITS, Connection
-from kvctl.cassandra.query_trace import explain_trace
-from kvctl.cassandra.results import CassandraGetResult, Cell
 from kvctl.client.operations import PUT
+from kvctl.extensions.cassandra.client import CassandraClient
+from kvctl.extensions.cassandra.connection import LIMITS, Connection
+from kvctl.extensions.cassandra.query_trace import explain_trace
+from kvctl.extensions.cassandra.results import CassandraGetResult, Cell
 from kvctl.text.store_url import parse_url
 from tests.support.cassandra_session import RingSession
 
@@ -24,8 +24,12 @@ from tests.support.cassandra_session import RingSession
 @pytest.fixture
 def session(monkeypatch):
     session = RingSession()
-    monkeypatch.setattr("kvctl.cassandra.connection.open_session", Mock(return_value=session))
-    monkeypatch.setattr("kvctl.stores.cassandra.schema.missing_definition", lambda *_: [])
+    monkeypatch.setattr(
+        "kvctl.extensions.cassandra.connection.open_session", Mock(return_value=session)
+    )
+    monkeypatch.setattr(
+        "kvctl.extensions.targets.cassandra.schema.missing_definition", lambda *_: []
+    )
     return session
 
 

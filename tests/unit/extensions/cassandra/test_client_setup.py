@@ -11,14 +11,14 @@ pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
 from cassandra import InvalidRequest, OperationTimedOut
 
-from kvctl.cassandra.client import CassandraClient
-from kvctl.cassandra.connection import Connection
-from kvctl.cassandra.engine import CassandraEngine
-from kvctl.cassandra.local import requirements
-from kvctl.cassandra.local.engine import LocalCassandraEngine
 from kvctl.client.operations import PUT
 from kvctl.errors import NodeStartError
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.cassandra.client import CassandraClient
+from kvctl.extensions.cassandra.connection import Connection
+from kvctl.extensions.cassandra.engine import CassandraEngine
+from kvctl.extensions.cassandra.local import requirements
+from kvctl.extensions.cassandra.local.engine import LocalCassandraEngine
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.install_hints import extra_hint
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -31,8 +31,12 @@ HOSTS = [Mock(endpoint=Mock(address=f"127.0.0.{number}", port=9042)) for number 
 def session(monkeypatch: pytest.MonkeyPatch) -> Mock:
     session = Mock()
     session.cluster.metadata = Mock(keyspaces={}, all_hosts=lambda: HOSTS)
-    monkeypatch.setattr("kvctl.cassandra.connection.open_session", Mock(return_value=session))
-    monkeypatch.setattr("kvctl.stores.cassandra.schema.missing_definition", lambda *_: [])
+    monkeypatch.setattr(
+        "kvctl.extensions.cassandra.connection.open_session", Mock(return_value=session)
+    )
+    monkeypatch.setattr(
+        "kvctl.extensions.targets.cassandra.schema.missing_definition", lambda *_: []
+    )
     return session
 
 
@@ -80,7 +84,7 @@ def test_stale_reads_are_off_by_default_and_cannot_be_enabled(
 ) -> None:
     client = Mock()
     for name in ("client.CassandraClient", "async_client.AsyncCassandraClient"):
-        monkeypatch.setattr(f"kvctl.cassandra.{name}", Mock(return_value=client))
+        monkeypatch.setattr(f"kvctl.extensions.cassandra.{name}", Mock(return_value=client))
     assert connect(Mock(), timeout_s=1) is client
     with pytest.raises(InvalidRequestError, match="allow_stale"):
         connect(Mock(), timeout_s=1, allow_stale=True)

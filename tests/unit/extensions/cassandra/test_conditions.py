@@ -8,7 +8,7 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.cassandra import conditions
+from kvctl.extensions.cassandra import conditions
 from kvctl_node.errors import ConditionFailedError
 
 

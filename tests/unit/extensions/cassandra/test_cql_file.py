@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cassandra.local.cql_file import FILE_BYTES_MAX, read_statements
+from kvctl.extensions.cassandra.local.cql_file import FILE_BYTES_MAX, read_statements
 from kvctl_node.errors import InvalidRequestError
 
 STATEMENTS = [

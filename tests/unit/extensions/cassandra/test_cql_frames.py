@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from kvctl.cassandra.local.cql_frames import CqlFraming, decompress_lz4
+from kvctl.extensions.cassandra.local.cql_frames import CqlFraming, decompress_lz4
 
 STARTUP, READY, OPTIONS, QUERY, PREPARE, EXECUTE = 1, 2, 5, 7, 9, 10
 

@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
-from kvctl.cassandra.local.cluster_directory import HOST
-from kvctl.cassandra.local.cql_relay import CqlRelay
+from kvctl.extensions.cassandra.local.cluster_directory import HOST
+from kvctl.extensions.cassandra.local.cql_relay import CqlRelay
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.support.ports import free_ports
 from tests.support.waiting import DEADLINE_S
-from tests.unit.cassandra.test_cql_frames import EXECUTE, OPTIONS, READY, message
-from tests.unit.cassandra.test_proxy import LISTEN_HOST, round_trip
+from tests.unit.extensions.cassandra.test_cql_frames import EXECUTE, OPTIONS, READY, message
+from tests.unit.extensions.cassandra.test_proxy import LISTEN_HOST, round_trip
 
 pytestmark = pytest.mark.slow
 

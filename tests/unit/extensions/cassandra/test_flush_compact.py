@@ -6,9 +6,9 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.cassandra.local import flush_compact, nodetool
 from kvctl.errors import ExitCode
-from tests.unit.cassandra.test_keyspace_guards import Servers
+from kvctl.extensions.cassandra.local import flush_compact, nodetool
+from tests.unit.extensions.cassandra.test_keyspace_guards import Servers
 
 pytestmark = pytest.mark.ci
 

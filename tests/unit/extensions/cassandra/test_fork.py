@@ -25,7 +25,7 @@ def run_in_child(action):
 CLIENTS = """
 import asyncio
 import kvctl
-from kvctl.cassandra import connection
+from kvctl.extensions.cassandra import connection
 from tests.support.cassandra_session import RingSession
 
 session = RingSession()
@@ -61,7 +61,7 @@ used.get("k")
 HELD_LOCKS = """
 import socket, threading
 from cassandra.connection import DefaultEndPoint
-from kvctl.stores.cassandra.driver_cluster import DriverCluster
+from kvctl.extensions.targets.cassandra.driver_cluster import DriverCluster
 
 server = socket.create_server(("127.0.0.1", 0))
 cluster = DriverCluster([server.getsockname()])
@@ -84,7 +84,7 @@ finally:
 
 
 def run(program: str) -> None:
-    root = Path(__file__).parents[3]
+    root = Path(__file__).parents[4]
     subprocess.run([sys.executable, "-c", PRELUDE + program], cwd=root, check=True)
 
 

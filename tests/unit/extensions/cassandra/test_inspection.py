@@ -10,7 +10,7 @@ from kvctl.engine.node_survey import NodeReport
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.cassandra.inspection import _collect, _with_tables
+from kvctl.extensions.cassandra.inspection import _collect, _with_tables
 from kvctl_node.errors import UnavailableError
 from tests.support.cassandra_session import DENIED, PERMISSIONS_UNCHECKED
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.cassandra.local import install
 from kvctl.errors import NodeStartError
+from kvctl.extensions.cassandra.local import install
 
 pytestmark = pytest.mark.ci
 

@@ -11,12 +11,16 @@ import pytest
 pytest.importorskip("cassandra", reason="the driver of Cassandra is not installed")
 
 import kvctl
-from kvctl.cassandra.local import membership, repair, replication, up_down
-from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster, PendingChange
-from kvctl.cassandra.local.keyspace import Schema
-from kvctl.cassandra.local.node_log import mark_start
-from kvctl.cassandra.local.processes import find_processes
 from kvctl.errors import ExitCode
+from kvctl.extensions.cassandra.local import membership, repair, replication, up_down
+from kvctl.extensions.cassandra.local.cluster_directory import (
+    CassandraDirectory,
+    LocalCluster,
+    PendingChange,
+)
+from kvctl.extensions.cassandra.local.keyspace import Schema
+from kvctl.extensions.cassandra.local.node_log import mark_start
+from kvctl.extensions.cassandra.local.processes import find_processes
 from kvctl.processes.supervisor import RUNNING
 from tests.cli.cli_run import Command
 

@@ -7,9 +7,9 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from kvctl.cassandra.local import network, readiness
-from kvctl.cassandra.local.engine import LocalCassandraEngine
-from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local import network, readiness
+from kvctl.extensions.cassandra.local.engine import LocalCassandraEngine
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork
 from tests.unit.cluster.test_link_recovery import fault
 
 NODES = ("n1", "n2", "n3")
@@ -93,7 +93,7 @@ def test_heal_waits_for_the_ends_of_the_removed_fault(nodes: Nodes) -> None:
 def test_resume_waits_for_the_resumed_nodes(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
     engine, set_paused, wait = MagicMock(), Mock(return_value=("n2",)), Mock()
     engine._lock = lambda: nullcontext(nodes.cluster)
-    monkeypatch.setattr("kvctl.cassandra.local.engine.set_paused", set_paused)
+    monkeypatch.setattr("kvctl.extensions.cassandra.local.engine.set_paused", set_paused)
     monkeypatch.setattr(ProxiedNetwork, "wait_for_links", wait)
     assert LocalCassandraEngine.resume(engine, "n2", "n3") == ("n2",)
     set_paused.assert_called_once_with(nodes.cluster, ("n2", "n3"), paused=False)

@@ -8,7 +8,7 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.cassandra.local import login
+from kvctl.extensions.cassandra.local import login
 
 
 def test_each_data_center_gets_the_roles_before_one_is_created_at_a_local_level(
@@ -18,7 +18,7 @@ def test_each_data_center_gets_the_roles_before_one_is_created_at_a_local_level(
     monkeypatch.setattr(login, "cql_session", MagicMock())
     monkeypatch.setattr(login, "run_nodetool", lambda *words, **_: steps.append(words[2]))
     monkeypatch.setattr(
-        "kvctl.stores.cassandra.connection.apply_schema",
+        "kvctl.extensions.targets.cassandra.connection.apply_schema",
         lambda _, statements: steps.extend(text.split()[0] for text in statements),
     )
     nodes = [Mock(dc="east"), Mock(dc="west")]

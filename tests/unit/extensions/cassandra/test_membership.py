@@ -8,11 +8,11 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.cassandra.local import membership
-from kvctl.cassandra.local.cluster_directory import JoinMode
 from kvctl.engine.caller import Caller
 from kvctl.errors import ExitCode, KvctlError, NodeStartError
-from tests.unit.cassandra.test_keyspace_guards import Servers
+from kvctl.extensions.cassandra.local import membership
+from kvctl.extensions.cassandra.local.cluster_directory import JoinMode
+from tests.unit.extensions.cassandra.test_keyspace_guards import Servers
 
 pytestmark = pytest.mark.ci
 

@@ -8,11 +8,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kvctl.cassandra.local import processes
-from kvctl.cassandra.local.cluster_directory import CassandraDirectory
-from kvctl.cassandra.local.up_down import take_down
 from kvctl.engine.caller import Caller
 from kvctl.errors import NodeStartError
+from kvctl.extensions.cassandra.local import processes
+from kvctl.extensions.cassandra.local.cluster_directory import CassandraDirectory
+from kvctl.extensions.cassandra.local.up_down import take_down
 from kvctl.processes.discovery import kill_processes
 
 

@@ -8,7 +8,7 @@ pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
 from cassandra.metadata import Murmur3Token
 
-from kvctl.cassandra.partition_keys import common_key_types, encode_key
+from kvctl.extensions.cassandra.partition_keys import common_key_types, encode_key
 from kvctl_node.errors import InvalidRequestError
 
 UUID = "5f0c3f6e-1b2a-11ee-be56-0242ac120002"

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from kvctl.cassandra.local.cluster_directory import HOST
-from kvctl.cassandra.local.proxy import MAGIC, STREAMING_FLAG, NetworkPlan, Proxy
+from kvctl.extensions.cassandra.local.cluster_directory import HOST
+from kvctl.extensions.cassandra.local.proxy import MAGIC, STREAMING_FLAG, NetworkPlan, Proxy
 from kvctl.processes.ports import choose_ports, is_free
 from kvctl_node.config import NodeSpec
 from kvctl_node.protocol.link_fault import LinkFault

@@ -13,9 +13,9 @@ pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
 from cassandra import ConsistencyLevel, InvalidRequest, OperationTimedOut, Unavailable
 
-from kvctl.cassandra.local import schema_file
-from kvctl.cassandra.local.cluster_directory import LocalState
-from kvctl.cassandra.local.cql_file import Statement
+from kvctl.extensions.cassandra.local import schema_file
+from kvctl.extensions.cassandra.local.cluster_directory import LocalState
+from kvctl.extensions.cassandra.local.cql_file import Statement
 from kvctl_node.errors import IndeterminateError, InvalidRequestError
 
 FILE = ["CREATE KEYSPACE shop", "USE shop", "CREATE TABLE shop.items", "INSERT item"]

@@ -7,23 +7,27 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvctl.cassandra import wait_conditions
-from kvctl.cassandra.availability import reachable_nodes, unavailable_keyspaces, unobserved_nodes
-from kvctl.cassandra.hint_files import read_hint_files, with_unlisted_hints
-from kvctl.cassandra.reports import cluster_status, gossip_views, pending_hints
-from kvctl.cassandra.snapshot import ClusterSnapshot
-from kvctl.cassandra.token_ring import KeyspacePlacement, TokenRange, TokenRing
-from kvctl.cassandra.wait_conditions import (
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.node_survey import Liveness, NodeReport, PeerView, PendingHints
+from kvctl.engine.reports import describe_unavailable
+from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
+from kvctl.extensions.cassandra import wait_conditions
+from kvctl.extensions.cassandra.availability import (
+    reachable_nodes,
+    unavailable_keyspaces,
+    unobserved_nodes,
+)
+from kvctl.extensions.cassandra.hint_files import read_hint_files, with_unlisted_hints
+from kvctl.extensions.cassandra.reports import cluster_status, gossip_views, pending_hints
+from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
+from kvctl.extensions.cassandra.token_ring import KeyspacePlacement, TokenRange, TokenRing
+from kvctl.extensions.cassandra.wait_conditions import (
     check_cuts_noticed,
     check_no_hints,
     check_noticed,
     check_ready,
     check_seen,
 )
-from kvctl.engine.capabilities import UnsupportedError
-from kvctl.engine.node_survey import Liveness, NodeReport, PeerView, PendingHints
-from kvctl.engine.reports import describe_unavailable
-from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
 RING = TokenRing(

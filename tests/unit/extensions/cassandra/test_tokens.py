@@ -11,15 +11,15 @@ from cassandra.policies import SimpleConvictionPolicy
 from cassandra.pool import Host
 from msgspec.structs import replace
 
-from kvctl.cassandra.local.tokens import (
+from kvctl.engine.up_config import new_config
+from kvctl.engine.up_options import UpOptions
+from kvctl.extensions.cassandra.local.tokens import (
     ANY_DC,
     initial_tokens,
     replica_sets,
     shares,
     tokens_for_new_node,
 )
-from kvctl.engine.up_config import new_config
-from kvctl.engine.up_options import UpOptions
 from kvctl_node.config import NodeSpec
 
 SHAPES = [

@@ -10,8 +10,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kvctl.cassandra.local.processes import spawn
 from kvctl.errors import NodeStartError
+from kvctl.extensions.cassandra.local.processes import spawn
 from kvctl.processes.discovery import (
     ProcessIdentity,
     ProcessState,
@@ -23,7 +23,7 @@ from tests.support.waiting import DEADLINE_S
 
 LAUNCHER = """
 import sys, pathlib, psutil
-from kvctl.cassandra.local.processes import launching
+from kvctl.extensions.cassandra.local.processes import launching
 
 log = pathlib.Path(sys.argv[1])
 with launching() as launch:

@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
-from kvctl.check import History, HistoryLine
-from kvctl.check.models import MODELS
+from kvctl.extensions.check import History, HistoryLine
+from kvctl.extensions.check.models import MODELS
 from kvctl.schemas.history import LineType
 
 

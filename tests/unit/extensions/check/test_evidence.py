@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.check import Guarantee, History, HistoryLine, Result, check
-from kvctl.check.verdict import Finding
+from kvctl.extensions.check import Guarantee, History, HistoryLine, Result, check
+from kvctl.extensions.check.verdict import Finding
 from kvctl.schemas.history import LineType
-from tests.unit.check.history_builder import make_history, sequential
-from tests.unit.check.test_transactions import sequential_transactions
+from tests.unit.extensions.check.history_builder import make_history, sequential
+from tests.unit.extensions.check.test_transactions import sequential_transactions
 
 # The workload, the guarantee, the story, the number of reads that count toward the guarantee, and
 # the steps that each violation cites, counted from 0.

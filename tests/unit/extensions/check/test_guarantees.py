@@ -8,9 +8,9 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from kvctl.check import Guarantee, History, Outcome, Result, check
-from kvctl.check.models import MODELS
-from tests.unit.check.history_builder import (
+from kvctl.extensions.check import Guarantee, History, Outcome, Result, check
+from kvctl.extensions.check.models import MODELS
+from tests.unit.extensions.check.history_builder import (
     SingleCopyStore,
     followed_by,
     make_history,

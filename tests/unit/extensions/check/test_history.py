@@ -9,11 +9,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.check import History, HistoryError, HistoryLine, Outcome, Result, check
-from kvctl.check.history.jepsen import lines_to_edn
-from kvctl.check.models import MODELS
-from kvctl.harness.artifacts import RunDirectory
-from tests.unit.check.history_builder import SingleCopyStore, make_history
+from kvctl.extensions.check import History, HistoryError, HistoryLine, Outcome, Result, check
+from kvctl.extensions.check.history.jepsen import lines_to_edn
+from kvctl.extensions.check.models import MODELS
+from kvctl.extensions.check_runner.artifacts import RunDirectory
+from tests.unit.extensions.check.history_builder import SingleCopyStore, make_history
 
 
 def line(index: int = 0, process: str = "0", type: str = "invoke", f: str = "read") -> str:

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from kvctl.check import History, HistoryError
-from kvctl.check.history.edn import Keyword, write_edn
+from kvctl.extensions.check import History, HistoryError
+from kvctl.extensions.check.history.edn import Keyword, write_edn
 
 Entry = dict[str, Any]
 Encoder = Callable[[Entry], str]

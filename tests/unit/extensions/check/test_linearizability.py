@@ -11,12 +11,16 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from kvctl.check import History, Operation, Outcome, Result, check
-from kvctl.check.checkers import linearizability
-from kvctl.check.checkers.linearizability import BudgetSpentError, SearchBudget, is_linearizable
-from kvctl.check.models import MODELS
-from kvctl.check.models.base import IMPOSSIBLE, Model
-from tests.unit.check.history_builder import (
+from kvctl.extensions.check import History, Operation, Outcome, Result, check
+from kvctl.extensions.check.checkers import linearizability
+from kvctl.extensions.check.checkers.linearizability import (
+    BudgetSpentError,
+    SearchBudget,
+    is_linearizable,
+)
+from kvctl.extensions.check.models import MODELS
+from kvctl.extensions.check.models.base import IMPOSSIBLE, Model
+from tests.unit.extensions.check.history_builder import (
     WRITE_OPERATIONS,
     SingleCopyStore,
     followed_by,

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from kvctl.check import History, Result, check
-from kvctl.check.history.edn import Keyword, write_edn
+from kvctl.extensions.check import History, Result, check
+from kvctl.extensions.check.history.edn import Keyword, write_edn
 
 CONCURRENT_TRANSACTIONS = """
 {:process 0, :type :invoke, :f :txn, :value [[:append :x 1] [:r :y nil]]}

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.check import History, HistoryError, Result, check
+from kvctl.extensions.check import History, HistoryError, Result, check
 from kvctl_node.errors import InvalidRequestError
-from tests.unit.check.history_builder import make_history, sequential
+from tests.unit.extensions.check.history_builder import make_history, sequential
 
 GOOD = sequential("0 write a | 1 read a")
 

@@ -9,9 +9,9 @@ from enum import StrEnum
 from itertools import count
 from typing import NamedTuple
 
-from kvctl.stores.base import ChangedError, ReadResult, Store
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import EVENTUAL_GUARANTEES, FaultLifecycle, Target
+from kvctl.extensions.targets.base import ChangedError, ReadResult, Store
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.target import EVENTUAL_GUARANTEES, FaultLifecycle, Target
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
 UNSYNCED_S = 1.0

@@ -6,10 +6,10 @@ import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import ChangedError, DataTypeStore, ReadResult, Store
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import FaultLifecycle, Target
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.base import ChangedError, DataTypeStore, ReadResult, Store
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.target import FaultLifecycle, Target
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
 

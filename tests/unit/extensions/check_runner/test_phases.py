@@ -11,22 +11,22 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.check import Guarantee, History, Result, check
-from kvctl.check.history.recorder import HistoryRecorder
-from kvctl.check.verdict import Verdict
 from kvctl.errors import WaitTimeoutError
-from kvctl.harness import run_phases as trial
-from kvctl.harness.nemesis import Nemesis
-from kvctl.harness.options import Plan
-from kvctl.harness.run_phases import Trial, TrialProgress
-from kvctl.harness.runner import ViolationMonitor
-from kvctl.harness.workloads import WORKLOADS
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault, generate_schedule
-from kvctl.stores.target import FaultLifecycle
+from kvctl.extensions.check import Guarantee, History, Result, check
+from kvctl.extensions.check.history.recorder import HistoryRecorder
+from kvctl.extensions.check.verdict import Verdict
+from kvctl.extensions.check_runner import run_phases as trial
+from kvctl.extensions.check_runner.nemesis import Nemesis
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.check_runner.run_phases import Trial, TrialProgress
+from kvctl.extensions.check_runner.runner import ViolationMonitor
+from kvctl.extensions.check_runner.workloads import WORKLOADS
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault, generate_schedule
+from kvctl.extensions.targets.target import FaultLifecycle
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 from tests.support.full_disk import FULL_DEVICE, needs_full_device
 from tests.support.waiting import wait_until
-from tests.unit.harness.memory_target import MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryTarget
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 OPERATIONS = 400

@@ -9,20 +9,25 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kvctl.check import History, check
-from kvctl.check.history.operation import NEMESIS
-from kvctl.check.history.recorder import HistoryRecorder
-from kvctl.check.verdict import summary_lines
-from kvctl.harness.artifacts import RunDirectory
+from kvctl.extensions.check import History, check
+from kvctl.extensions.check.history.operation import NEMESIS
+from kvctl.extensions.check.history.recorder import HistoryRecorder
+from kvctl.extensions.check.verdict import summary_lines
+from kvctl.extensions.check_runner.artifacts import RunDirectory
 from kvctl.schemas.history import HistoryLine, LineType
-from tests.unit.check.history_builder import SingleCopyStore, followed_by, make_history, sequential
+from tests.unit.extensions.check.history_builder import (
+    SingleCopyStore,
+    followed_by,
+    make_history,
+    sequential,
+)
 
 pytest.importorskip("matplotlib", reason="kvctl[report] is not installed")
 
-from kvctl.harness.report import plots
-from kvctl.harness.report.html import render_report
-from kvctl.harness.report.plots import plot_run
-from kvctl.harness.report.violation_timeline import draw_violation
+from kvctl.extensions.check_runner.report import plots
+from kvctl.extensions.check_runner.report.html import render_report
+from kvctl.extensions.check_runner.report.plots import plot_run
+from kvctl.extensions.check_runner.report.violation_timeline import draw_violation
 
 pytestmark = pytest.mark.slow  # matplotlib takes a second to load
 

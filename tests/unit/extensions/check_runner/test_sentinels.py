@@ -10,20 +10,20 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.check import Guarantee, History, Result, Verdict
-from kvctl.check.history.recorder import HistoryRecorder
-from kvctl.harness import run_phases, runner, sentinels
-from kvctl.harness.nemesis import Nemesis
-from kvctl.harness.options import Plan
-from kvctl.harness.run_phases import Trial
-from kvctl.harness.sentinels import SentinelWriter
-from kvctl.harness.workloads import WORKLOADS, ClientSession, WorkloadStep
+from kvctl.extensions.check import Guarantee, History, Result, Verdict
+from kvctl.extensions.check.history.recorder import HistoryRecorder
+from kvctl.extensions.check_runner import run_phases, runner, sentinels
+from kvctl.extensions.check_runner.nemesis import Nemesis
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.check_runner.run_phases import Trial
+from kvctl.extensions.check_runner.sentinels import SentinelWriter
+from kvctl.extensions.check_runner.workloads import WORKLOADS, ClientSession, WorkloadStep
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
 from kvctl.schemas.history import LineType
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from tests.support.checked_runs import run_check
 from tests.support.waiting import wait_until
-from tests.unit.harness.defective_target import Defect, DefectiveTarget
-from tests.unit.harness.memory_target import MemoryTarget
+from tests.unit.extensions.check_runner.defective_target import Defect, DefectiveTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryTarget
 
 CRASH_AT, RESTART_AT, STOP_AT = 12, 16, 60
 """The stages of a scripted run, as numbers of sentinel writes."""

@@ -2,9 +2,9 @@
 
 import pytest
 
-from kvctl.gateway.error_log import FILE_BYTES_MAX, ErrorLog, read_errors
-from kvctl.gateway.redis.error_replies import log_error_reply
-from kvctl.gateway.redis.resp_encoder import NO_SCRIPT, UnsupportedError, error, failure
+from kvctl.extensions.gateways.error_log import FILE_BYTES_MAX, ErrorLog, read_errors
+from kvctl.extensions.gateways.redis.error_replies import log_error_reply
+from kvctl.extensions.gateways.redis.resp_encoder import NO_SCRIPT, UnsupportedError, error, failure
 from kvctl.paths import ClusterDirectory
 
 

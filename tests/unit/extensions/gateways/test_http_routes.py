@@ -15,10 +15,10 @@ from yarl import URL
 from kvctl.client import GetResult
 from kvctl.client.request import Page
 from kvctl.errors import ExitCode
-from kvctl.gateway.http import inputs, routes
-from kvctl.gateway.http.openapi import describe_api
-from kvctl.gateway.http.responses import CONTEXT_HEADER, TYPE_HEADER, HttpError
-from kvctl.gateway.http.routes import HttpApi
+from kvctl.extensions.gateways.http import inputs, routes
+from kvctl.extensions.gateways.http.openapi import describe_api
+from kvctl.extensions.gateways.http.responses import CONTEXT_HEADER, TYPE_HEADER, HttpError
+from kvctl.extensions.gateways.http.routes import HttpApi
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.errors import (
     ConditionFailedError,

@@ -15,8 +15,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl.gateway.http.routes import HttpApi
-from kvctl.gateway.http.server import HEADER_BYTES_MAX, start_server
+from kvctl.extensions.gateways.http.routes import HttpApi
+from kvctl.extensions.gateways.http.server import HEADER_BYTES_MAX, start_server
 from kvctl.gateway.settings import HOST, listen
 from kvctl_node.config.sections import LimitsConfig
 from kvctl_node.errors import (
@@ -264,7 +264,7 @@ def test_the_body_is_requested_if_the_client_expects_100_continue(gateway: Gatew
 def test_idle_connections_are_closed_eventually(
     rejecting: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl.gateway.http.server.IDLE_TIMEOUT_S", 0.01)
+    monkeypatch.setattr("kvctl.extensions.gateways.http.server.IDLE_TIMEOUT_S", 0.01)
     assert rejecting.send("") is None
 
 
@@ -352,7 +352,9 @@ def test_a_rejected_connection_is_closed_even_if_it_sends_nothing(
         async with rejecting.serving(connections_max=0) as port, Clients(port) as clients:
             return await (await clients.connect()).reader.read()
 
-    monkeypatch.setattr("kvctl.gateway.http.overflow.has_spare_fds", lambda _: has_spare_fds)
+    monkeypatch.setattr(
+        "kvctl.extensions.gateways.http.overflow.has_spare_fds", lambda _: has_spare_fds
+    )
     rejecting.api.stall_timeout_s = 0.01 if has_spare_fds else 2 * DEADLINE_S
     assert asyncio.run(exchange()).startswith(b"HTTP/1.1 503")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvctl.errors import ExitCode, RefutedError, exit_code_of
-from kvctl.lab.assertions.parser import parse_assertion
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.assertions.parser import parse_assertion
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.session import Run
 from kvctl_node.errors import StoreError
 
 LOSE_THE_ONLY_DISK = """\

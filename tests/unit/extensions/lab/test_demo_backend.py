@@ -7,14 +7,14 @@ from msgspec.structs import replace
 
 from kvctl.cli.parsing import wants_json
 from kvctl.demos.command_executor import recorded_document, run_in_process, run_on_engine
-from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
 from kvctl.demos.library import load_bundled_scenario, scenario_names
 from kvctl.demos.runner import ScenarioReporter
 from kvctl.demos.scenario import ScenarioCluster
 from kvctl.demos.step import Step
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.demos.backend import create_lab_run, create_lab_runner
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl.schemas.demos import Verdict
 from kvctl.terminal.output import recording
 from kvctl_node.errors import ConfigError, InvalidRequestError

@@ -10,9 +10,9 @@ import pytest
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.engine.change_request import decommission_request
 from kvctl.errors import ExitCode
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 
 pytestmark = pytest.mark.ci
 
@@ -163,7 +163,7 @@ def test_a_load_without_a_quorum_fails(keys: tuple[str, str]) -> None:
 def test_an_unanswered_write_is_indeterminate_but_an_unanswered_read_is_not(
     line: str, code: ExitCode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl.lab.engine.client.REPLY_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("kvctl.extensions.lab.engine.client.REPLY_TIMEOUT_S", 0.1)
     assert Lab("pause n1").kvctl(f"{line} --via n1").code == code
 
 

@@ -7,10 +7,10 @@ from functools import cache
 
 import pytest
 
-from kvctl.lab.examples import EXAMPLES, example_summary, example_text
-from kvctl.lab.steps.mermaid_export import draw
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.steps.session import Run
+from kvctl.extensions.lab.examples import EXAMPLES, example_summary, example_text
+from kvctl.extensions.lab.steps.mermaid_export import draw
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.session import Run
 
 EXPECTED_SUMMARIES = {
     "gossip": "n1 received newer heartbeats for n2 and n3",

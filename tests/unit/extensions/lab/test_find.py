@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.check.shrink import minimize
-from kvctl.lab.assertions.parser import Assertion, parse_assertion
-from kvctl.lab.search.search import find
-from kvctl.lab.search.shrink import play_until, shrink_run
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
+from kvctl.extensions.check.shrink import minimize
+from kvctl.extensions.lab.assertions.parser import Assertion, parse_assertion
+from kvctl.extensions.lab.search.search import find
+from kvctl.extensions.lab.search.shrink import play_until, shrink_run
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl_node.errors import StoreError
 
 pytestmark = pytest.mark.slow

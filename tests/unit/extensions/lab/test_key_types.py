@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from kvctl.demos.command_executor import run_on_engine
-from kvctl.lab.assertions.parser import parse_assertion
-from kvctl.lab.engine.cluster import LabEngine
-from kvctl.lab.examples import example_text
-from kvctl.lab.steps.script import parse_script
-from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.steps.state_document import run_document
+from kvctl.extensions.lab.assertions.parser import parse_assertion
+from kvctl.extensions.lab.engine.cluster import LabEngine
+from kvctl.extensions.lab.examples import example_text
+from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.steps.state_document import run_document
 from kvctl_node.errors import StoreError
 
 LOCK = "cluster linearizable=lock;"

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvctl.lab.assertions.parser import parse_assertion
-from kvctl.lab.puzzles.rules import resembles_rules
-from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.script import split_words
+from kvctl.extensions.lab.assertions.parser import parse_assertion
+from kvctl.extensions.lab.puzzles.rules import resembles_rules
+from kvctl.extensions.lab.steps.grammar import parse_step
+from kvctl.extensions.lab.steps.script import split_words
 
 
 def test_long_word() -> None:

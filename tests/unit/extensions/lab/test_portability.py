@@ -9,9 +9,9 @@ from random import Random
 import mmh3
 import pytest
 
-from kvctl.lab.browser import murmur3
+from kvctl.extensions.lab.browser import murmur3
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[4]
 UNAVAILABLE = (
     *("zmq", "psutil", "sqlitedict", "typer", "multiprocessing"),
     *("fcntl", "grp", "pty", "pwd", "resource", "termios", "tty"),
@@ -20,12 +20,12 @@ USE_THE_LAB = f"""
 import sys
 sys.modules.update(dict.fromkeys({UNAVAILABLE}))  # Importing one of these now fails.
 
-import kvctl.lab.tui.key_page
-import kvctl.lab.browser.session
+import kvctl.extensions.lab.tui.key_page
+import kvctl.extensions.lab.browser.session
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.pages import PAGES, page_class
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.cluster_view import build_view
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.cluster_view import build_view
 
 for name in PAGES.values():
     page_class(name)

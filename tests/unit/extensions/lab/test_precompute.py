@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui import precompute
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui import precompute
 
 
 @pytest.mark.slow

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from kvctl.errors import HomeError
-from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import PuzzleProgress
-from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle, parse_puzzle
+from kvctl.extensions.lab.puzzles.attempt import Attempt
+from kvctl.extensions.lab.puzzles.progress import PuzzleProgress
+from kvctl.extensions.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle, parse_puzzle
 from kvctl_node.errors import StoreError
 
 PUZZLES = all_puzzles()

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.lab.browser.activity import Activity, Source
+from kvctl.extensions.lab.browser.activity import Activity, Source
 
 
 def test_an_example_resumes_with_its_remaining_steps_until_started_over(tmp_path: Path) -> None:

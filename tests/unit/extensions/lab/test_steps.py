@@ -10,14 +10,14 @@ from functools import partial
 
 import pytest
 
-from kvctl.lab.examples import EXAMPLES, example_text
-from kvctl.lab.steps.event_log import EVENTS_MAX, EntryKind, JournalEntry, event_lines
-from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.mermaid_export import draw
-from kvctl.lab.steps.script import ScriptError, parse_script
-from kvctl.lab.steps.session import FOLLOWERS, Run
-from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.steps.state_document import run_document
+from kvctl.extensions.lab.examples import EXAMPLES, example_text
+from kvctl.extensions.lab.steps.event_log import EVENTS_MAX, EntryKind, JournalEntry, event_lines
+from kvctl.extensions.lab.steps.grammar import parse_step
+from kvctl.extensions.lab.steps.mermaid_export import draw
+from kvctl.extensions.lab.steps.script import ScriptError, parse_script
+from kvctl.extensions.lab.steps.session import FOLLOWERS, Run
+from kvctl.extensions.lab.steps.settings import parse_settings
+from kvctl.extensions.lab.steps.state_document import run_document
 from kvctl_node.errors import StoreError
 
 CRASH = """\
@@ -255,7 +255,9 @@ def test_prepared_undo_replays_no_steps(monkeypatch: pytest.MonkeyPatch) -> None
     while run.prepare_undo():  # the dashboard does this while idle
         pass
     repeated: list[str] = []
-    monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
+    monkeypatch.setattr(
+        "kvctl.extensions.lab.steps.session._apply", lambda _, line: repeated.append(line)
+    )
     for _ in range(FOLLOWERS):
         run.undo()
         assert run.cluster.steps == len(run.history)
@@ -354,7 +356,8 @@ def test_rejected_step_does_not_occupy_a_slow_node() -> None:
 @pytest.mark.slow
 def test_run_does_not_depend_on_the_hash_seed() -> None:
     code = (
-        "import sys, msgspec; from tests.unit.lab.test_steps import CRASH, dump_script_run;"
+        "import sys, msgspec;"
+        "from tests.unit.extensions.lab.test_steps import CRASH, dump_script_run;"
         "sys.stdout.write(dump_script_run(CRASH + 'time 9s\\nrestart n2\\ntime 3s\\nsettle'))"
     )
     outputs = {

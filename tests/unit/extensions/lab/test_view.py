@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvctl.dashboard.model.incident_marks import incident_marks
-from kvctl.lab.steps.session import Run
-from kvctl.lab.tui.cluster_view import build_view
-from kvctl.lab.tui.lookups import LabLookups
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.cluster_view import build_view
+from kvctl.extensions.lab.tui.lookups import LabLookups
 
 
 def test_log_shows_node_messages_and_rewinds_on_undo() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 import kvctl
-from kvctl.pytest_plugin.failure_report import ELEMENTS_MAX, format_request
+from kvctl.extensions.pytest_plugin.failure_report import ELEMENTS_MAX, format_request
 from tests.support.simulated_store import simulated_store
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from _pytest.config import _prepareconfig
 
-from kvctl.pytest_plugin import options
+from kvctl.extensions.pytest_plugin import options
 
 TOML_TABLES = (
     ("pyproject.toml", "[tool.pytest.ini_options]"),

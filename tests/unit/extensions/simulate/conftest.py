@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.simtest.notes import collected_notes
+from kvctl.extensions.simulate.notes import collected_notes
 
 
 @pytest.fixture(autouse=True)

@@ -5,9 +5,9 @@ from contextlib import suppress
 import pytest
 
 from kvctl import ClusterUnreachableError, IndeterminateError
-from kvctl.sim.client_links import StreamFault
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 
 
 @pytest.fixture

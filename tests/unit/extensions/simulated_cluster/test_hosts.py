@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.hosts import CrashMoment
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 
 DELAY_S = 0.1

@@ -9,7 +9,7 @@ from collections import defaultdict
 from functools import partial
 from types import SimpleNamespace
 
-from kvctl.stores import etcd
+from kvctl.extensions.targets import etcd
 
 
 def error(code: int, message: str) -> tuple[int, bytes]:

@@ -31,16 +31,20 @@ from cassandra.connection import ConnectionShutdown
 from cassandra.policies import HostDistance
 from cassandra.protocol import OverloadedErrorMessage
 
-from kvctl.cassandra.connection import Connection
-from kvctl.cassandra.local.processes import PROXY, python_command
-from kvctl.check.guarantees import Guarantee
-from kvctl.stores.cassandra import connection
-from kvctl.stores.cassandra.auth import load_credentials, load_tls_context
-from kvctl.stores.cassandra.failures import translate_error
-from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_differ
-from kvctl.stores.cassandra.routing import routing_policy
-from kvctl.stores.cassandra.target import CassandraTarget, quorum_guarantees, resolve_levels
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.cassandra.connection import Connection
+from kvctl.extensions.cassandra.local.processes import PROXY, python_command
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.cassandra import connection
+from kvctl.extensions.targets.cassandra.auth import load_credentials, load_tls_context
+from kvctl.extensions.targets.cassandra.failures import translate_error
+from kvctl.extensions.targets.cassandra.replicas import UnknownTraceFormatError, replicas_differ
+from kvctl.extensions.targets.cassandra.routing import routing_policy
+from kvctl.extensions.targets.cassandra.target import (
+    CassandraTarget,
+    quorum_guarantees,
+    resolve_levels,
+)
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.store_url import parse_url
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
@@ -93,7 +97,7 @@ def test_options_override_the_level_in_the_url_of_a_target(
     monkeypatch: pytest.MonkeyPatch, options: RequestOptions, level: str
 ) -> None:
     monkeypatch.setattr(
-        "kvctl.stores.cassandra.target.open_session", Mock(return_value=RingSession())
+        "kvctl.extensions.targets.cassandra.target.open_session", Mock(return_value=RingSession())
     )
     target = CassandraTarget(parse_url("cassandra://a?dc=east&level=local"), options)
     assert target._levels.write == level
@@ -168,7 +172,7 @@ def test_a_closed_connection_does_not_reconnect(monkeypatch: pytest.MonkeyPatch)
 def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
     program = (
         "import sys; sys.modules['asyncore'] = sys.modules['cassandra.io.libevwrapper'] = None\n"
-        "from kvctl.stores.registry import target_at\n"
+        "from kvctl.extensions.targets.registry import target_at\n"
         "from kvctl_node.errors import InvalidRequestError\n"
         "try: target_at('cassandra://unused.invalid')\n"
         "except InvalidRequestError as error: print(error.hint)"
@@ -264,8 +268,12 @@ def test_failed_read_is_unavailable_with_a_readable_message(error: Exception, to
 def test_a_guardrail_stops_a_load_before_its_first_write(monkeypatch: pytest.MonkeyPatch) -> None:
     session = RingSession()
     session.prepare = Mock(side_effect=InvalidRequest("Guardrail user_timestamps violated"))
-    monkeypatch.setattr("kvctl.stores.cassandra.target.open_session", Mock(return_value=session))
-    monkeypatch.setattr("kvctl.stores.cassandra.schema.missing_definition", lambda *_: [])
+    monkeypatch.setattr(
+        "kvctl.extensions.targets.cassandra.target.open_session", Mock(return_value=session)
+    )
+    monkeypatch.setattr(
+        "kvctl.extensions.targets.cassandra.schema.missing_definition", lambda *_: []
+    )
     with pytest.raises(InvalidRequestError):
         CassandraTarget(URL, RequestOptions()).create_schema()
 

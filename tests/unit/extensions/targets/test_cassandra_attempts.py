@@ -24,10 +24,10 @@ from cassandra.connection import ConnectionShutdown
 from cassandra.protocol import OverloadedErrorMessage
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl.stores.base import ReadResult, StoreRequest
-from kvctl.stores.cassandra.attempts import Kind, Request
-from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT, GRANT_HINT, TIMESTAMP_HINT
-from kvctl.stores.cassandra.store import CassandraStore, HostClock
+from kvctl.extensions.targets.base import ReadResult, StoreRequest
+from kvctl.extensions.targets.cassandra.attempts import Kind, Request
+from kvctl.extensions.targets.cassandra.failures import AUTH_OUTAGE_HINT, GRANT_HINT, TIMESTAMP_HINT
+from kvctl.extensions.targets.cassandra.store import CassandraStore, HostClock
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from tests.support.cassandra_session import DENIED, PERMISSIONS_UNCHECKED, FakeSession
 
@@ -140,7 +140,7 @@ def test_all_attempts_share_one_timeout(
     session: FakeSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = Mock(monotonic=Mock(return_value=0.0))
-    monkeypatch.setattr("kvctl.stores.cassandra.attempts.time", clock)
+    monkeypatch.setattr("kvctl.extensions.targets.cassandra.attempts.time", clock)
     outcome = send(session, Kind.WRITE, timeout_s=5.0)
     for now_s in (3.0, 5.0):
         clock.monotonic.return_value = now_s
@@ -209,7 +209,7 @@ def test_the_wait_for_a_closed_connection_ends_in_a_definite_failure(
     session: FakeSession, monkeypatch: pytest.MonkeyPatch, ends_with: str
 ) -> None:
     clock = Mock(monotonic=Mock(return_value=0.0))
-    monkeypatch.setattr("kvctl.stores.cassandra.attempts.time", clock)
+    monkeypatch.setattr("kvctl.extensions.targets.cassandra.attempts.time", clock)
     for host in session.hosts.values():
         host.is_stale = True
     outcome = send(session, Kind.TRANSACTION, timeout_s=5.0)

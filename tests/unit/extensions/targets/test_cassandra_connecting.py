@@ -16,8 +16,8 @@ pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 from cassandra import AuthenticationFailed, OperationTimedOut
 from cassandra.cluster import Cluster
 
-from kvctl.stores.cassandra import connection, driver_cluster
-from kvctl.stores.cassandra.connect_errors import (
+from kvctl.extensions.targets.cassandra import connection, driver_cluster
+from kvctl.extensions.targets.cassandra.connect_errors import (
     ENABLE_TLS_HINT,
     LOGIN_HINT,
     TLS_HINT,
@@ -25,9 +25,9 @@ from kvctl.stores.cassandra.connect_errors import (
     connection_error,
     rejects_credentials,
 )
-from kvctl.stores.cassandra.driver_cluster import DriverCluster
-from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.targets.cassandra.driver_cluster import DriverCluster
+from kvctl.extensions.targets.cassandra.failures import AUTH_OUTAGE_HINT
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import UnavailableError
 

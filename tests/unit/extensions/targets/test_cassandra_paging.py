@@ -11,9 +11,9 @@ pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
 from cassandra import OperationTimedOut, Unavailable
 
-from kvctl.cassandra.record_statements import RecordTable
 from kvctl.errors import ExitCode, exit_code_of
-from kvctl.stores.cassandra.paging import PAGE_BYTES, PAGE_ROWS_MAX, Row, scan
+from kvctl.extensions.cassandra.record_statements import RecordTable
+from kvctl.extensions.targets.cassandra.paging import PAGE_BYTES, PAGE_ROWS_MAX, Row, scan
 from kvctl_node.errors import StoreError, UnavailableError
 from tests.support.cassandra_session import FakeAttempt, FakeHost, FakeSession
 

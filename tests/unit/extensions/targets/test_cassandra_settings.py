@@ -16,13 +16,13 @@ from cassandra.cluster import EXEC_PROFILE_DEFAULT
 from cassandra.policies import HostDistance, RetryPolicy
 from cassandra.query import tuple_factory
 
-from kvctl.stores.cassandra import auth, connect_errors, connection
-from kvctl.stores.cassandra.levels import named_level
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.targets.cassandra import auth, connect_errors, connection
+from kvctl.extensions.targets.cassandra.levels import named_level
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
-from tests.unit.stores.handshake import shake_hands
+from tests.unit.extensions.targets.handshake import shake_hands
 
 URL = parse_url("cassandra://a:1,b:2")
 TLS_ON = "[connection]\nssl = true\n"

@@ -8,8 +8,8 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.stores.cassandra import ttl
-from kvctl.stores.cassandra.statements import Writes, choose_write
+from kvctl.extensions.targets.cassandra import ttl
+from kvctl.extensions.targets.cassandra.statements import Writes, choose_write
 from kvctl_node.errors import InvalidRequestError
 
 

@@ -7,11 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.stores.base import Store
-from kvctl.stores.client_adapter import StoreClient
+from kvctl.extensions.targets.base import Store
+from kvctl.extensions.targets.client_adapter import StoreClient
 from kvctl_node.errors import InvalidRequestError
 from tests.support.waiting import DEADLINE_S
-from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryStore, MemoryTarget
 
 
 class CountedTarget(MemoryTarget):

@@ -13,17 +13,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.check import Guarantee, Result
-from kvctl.check.verdict import Verdict
 from kvctl.errors import Terminated
-from kvctl.harness import run_phases, runner
-from kvctl.harness.key_cleanup import DELETE_ATTEMPTS, GROUP_KEYS, KeyCleanup
-from kvctl.harness.options import Plan
-from kvctl.stores.fault_schedule import FaultKind
-from kvctl.stores.native import KvctlStore
+from kvctl.extensions.check import Guarantee, Result
+from kvctl.extensions.check.verdict import Verdict
+from kvctl.extensions.check_runner import run_phases, runner
+from kvctl.extensions.check_runner.key_cleanup import DELETE_ATTEMPTS, GROUP_KEYS, KeyCleanup
+from kvctl.extensions.check_runner.options import Plan
+from kvctl.extensions.targets.fault_schedule import FaultKind
+from kvctl.extensions.targets.native import KvctlStore
 from kvctl_node.errors import UnavailableError
 from tests.support.checked_runs import run_check
-from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryStore, MemoryTarget
 
 Check = Callable[..., Verdict]
 

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.errors import ExitCode
-from kvctl.stores import etcd
+from kvctl.extensions.targets import etcd
 from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command

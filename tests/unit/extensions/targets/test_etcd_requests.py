@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvctl.stores import etcd
-from kvctl.stores.base import ChangedError, StoreRecord
-from kvctl.stores.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets import etcd
+from kvctl.extensions.targets.base import ChangedError, StoreRecord
+from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
 from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
-from tests.unit.stores.fake_etcd import FakeEtcd, error
+from tests.unit.extensions.targets.fake_etcd import FakeEtcd, error
 
 SERVERS = "a:1,b:2,c:3"
 DENIED = error(7, "etcdserver: permission denied")

@@ -13,9 +13,14 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl.stores import native_faults
-from kvctl.stores.fault_schedule import DiskFault, FaultKind, PlannedFault, generate_schedule
-from kvctl.stores.native_faults import fault_lifecycle, flip_bit, truncate_log
+from kvctl.extensions.targets import native_faults
+from kvctl.extensions.targets.fault_schedule import (
+    DiskFault,
+    FaultKind,
+    PlannedFault,
+    generate_schedule,
+)
+from kvctl.extensions.targets.native_faults import fault_lifecycle, flip_bit, truncate_log
 from kvctl_node.config import StorageConfig
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import CorruptRecordError, InvalidRequestError
@@ -30,7 +35,7 @@ CRASH_WHILE_WRITING = """
 import sys
 from pathlib import Path
 from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MachineFault
-from tests.unit.stores.test_host_faults import open_host, write
+from tests.unit.extensions.targets.test_host_faults import open_host, write
 host, engine = open_host(Path(sys.argv[1]))
 write(engine, 50)
 host.on_command(MachineFault(dies_at=AFTER_A_COMMIT), None)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from kvctl.cli.commands.load_verify import INSERT_BATCH_SIZE, LoadVerifier
-from kvctl.stores import client_adapter
-from kvctl.stores.client_adapter import StoreClient
+from kvctl.extensions.targets import client_adapter
+from kvctl.extensions.targets.client_adapter import StoreClient
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
-from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
+from tests.unit.extensions.check_runner.memory_target import MemoryStore, MemoryTarget
 
 
 def test_verifier_reports_missing_and_mismatched_keys() -> None:

@@ -8,15 +8,15 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from kvctl.check.guarantees import Guarantee
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import UndecidedError, WaitTimeoutError
+from kvctl.extensions.check.guarantees import Guarantee
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.native import KvctlTarget, config_guarantees
+from kvctl.extensions.targets.native_faults import TemporaryNodes, fault_lifecycle
 from kvctl.paths import cluster_directory
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.native import KvctlTarget, config_guarantees
-from kvctl.stores.native_faults import TemporaryNodes, fault_lifecycle
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvctl.cluster.monitoring.wait import check_converged
-from kvctl.stores.native_convergence import KeysConverged
+from kvctl.extensions.targets.native_convergence import KeysConverged
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints
 from tests.support.simulated_store import SimulatedStore
 

@@ -7,9 +7,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.stores import registry
-from kvctl.stores.connect_errors import diagnose
-from kvctl.stores.target import RequestOptions
+from kvctl.extensions.targets import registry
+from kvctl.extensions.targets.connect_errors import diagnose
+from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S, LOGIN_HINT, parse_url
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 
@@ -18,9 +18,11 @@ from kvctl_node.errors import InvalidRequestError, UnavailableError
 def targets(monkeypatch):
     """Replace the targets with functions that return their arguments."""
     monkeypatch.setattr(registry, "EtcdTarget", lambda url: ("etcd", url))
-    monkeypatch.setattr("kvctl.stores.redis.RedisTarget", lambda url: ("redis", url))
+    monkeypatch.setattr("kvctl.extensions.targets.redis.RedisTarget", lambda url: ("redis", url))
     if find_spec("cassandra"):
-        monkeypatch.setattr("kvctl.stores.cassandra.target.CassandraTarget", lambda *given: given)
+        monkeypatch.setattr(
+            "kvctl.extensions.targets.cassandra.target.CassandraTarget", lambda *given: given
+        )
 
 
 @pytest.mark.parametrize("timeout_s", [None, 3.0])

@@ -8,9 +8,9 @@ from unittest.mock import Mock
 import psutil
 import pytest
 
-from kvctl.stores import process_faults
-from kvctl.stores.fault_schedule import FaultKind
-from kvctl.stores.process_faults import ExternalTarget
+from kvctl.extensions.targets import process_faults
+from kvctl.extensions.targets.fault_schedule import FaultKind
+from kvctl.extensions.targets.process_faults import ExternalTarget
 from kvctl_node.errors import InvalidRequestError
 
 KILL = SimpleNamespace(kind=FaultKind.KILL, nodes=("db.invalid:1",))

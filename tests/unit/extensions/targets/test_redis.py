@@ -7,8 +7,8 @@ from unittest.mock import MagicMock, Mock
 import pytest
 from redis.exceptions import ResponseError
 
-from kvctl.stores import redis
-from kvctl.stores.base import StoreRecord
+from kvctl.extensions.targets import redis
+from kvctl.extensions.targets.base import StoreRecord
 from kvctl.text.store_url import parse_url
 
 

@@ -9,12 +9,12 @@ import pytest
 from redis import Connection
 from redis import exceptions as failures
 
-from kvctl.stores import redis_clients
-from kvctl.stores.connect_errors import PERMISSION_HINT
-from kvctl.stores.redis_errors import is_bad_certificate, unavailable_error
+from kvctl.extensions.targets import redis_clients
+from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.redis_errors import is_bad_certificate, unavailable_error
 from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
-from tests.unit.stores.test_rejections import cluster_error
+from tests.unit.extensions.targets.test_rejections import cluster_error
 
 URL = parse_url("redis://ann:s3cret@a:1,b:2/3")._replace(timeout_s=7.0)
 

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 from redis import exceptions as failures
 
-from kvctl.stores import redis_clients, redis_discovery
-from kvctl.stores.connect_errors import PERMISSION_HINT
-from kvctl.stores.redis_discovery import discover
+from kvctl.extensions.targets import redis_clients, redis_discovery
+from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.redis_discovery import discover
 from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import psutil
 import pytest
 
-from kvctl.stores.redis_restart import find_start_directory
+from kvctl.extensions.targets.redis_restart import find_start_directory
 from kvctl_node.errors import InvalidRequestError
 
 

@@ -10,8 +10,8 @@ from threading import Thread
 import pytest
 from redis import exceptions as failures
 
-from kvctl.stores.etcd import EtcdStore, is_rejection
-from kvctl.stores.redis import is_indeterminate
+from kvctl.extensions.targets.etcd import EtcdStore, is_rejection
+from kvctl.extensions.targets.redis import is_indeterminate
 from kvctl.text.store_url import parse_url
 
 READ_TIMEOUT = failures.TimeoutError("Timeout reading from 127.0.0.1:1")

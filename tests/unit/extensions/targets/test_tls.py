@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from kvctl.stores import tls
+from kvctl.extensions.targets import tls
 from kvctl.text.store_url import parse_url
 from kvctl_node.errors import InvalidRequestError
-from tests.unit.stores.handshake import shake_hands
+from tests.unit.extensions.targets.handshake import shake_hands
 
 
 @pytest.fixture

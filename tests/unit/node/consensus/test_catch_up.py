@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.membership.identity import NodeIdentity

@@ -7,7 +7,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.consensus.progress_reports import MemberReports
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.protocol.consensus_messages import MapPrepare, MapStatus

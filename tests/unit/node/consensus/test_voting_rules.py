@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.consensus.paxos import Acceptor
 from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.consensus_messages import (

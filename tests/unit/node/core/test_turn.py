@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.core.timers import INTERVAL_S, Timers
 from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.protocol.peer_messages import PeerFrame

@@ -3,7 +3,7 @@
 import pytest
 
 from kvctl.client.outcome import failure_error, has_cause
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, FailureCause, cause_of
 from tests.scenarios.frames import send_batch

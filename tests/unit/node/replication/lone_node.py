@@ -7,7 +7,7 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from kvctl.sim.hosts import WALL_START_MS, SimulatedHosts
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS, SimulatedHosts
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_object, make_tail
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig

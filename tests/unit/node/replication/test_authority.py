@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.replication.replica.authority import (
     DataLoss,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.dvvset import decode_object, encode_object
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config import TimingConfig

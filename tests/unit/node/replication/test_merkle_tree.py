@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object, put_version
 from kvctl_node.ports import Record

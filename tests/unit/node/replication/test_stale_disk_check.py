@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.membership.rebuild_reason import RebuildReason

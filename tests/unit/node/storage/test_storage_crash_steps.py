@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import HintedKey, Position, Record, StorageEngine, StoredEntry
 from kvctl_node.storage import maintenance

@@ -24,7 +24,7 @@ async function startSession() {
   python.FS.mkdir("/downloads");
   python.FS.chdir("/downloads");
   python.runPython("import gc; gc.disable()"); // The lab enables it after the first frame.
-  const { Session } = python.pyimport("kvctl.lab.browser.session");
+  const { Session } = python.pyimport("kvctl.extensions.lab.browser.session");
   send({ type: "pong" });
   return Session((text) => postMessage(text), "/tmp", "/downloads");
 }

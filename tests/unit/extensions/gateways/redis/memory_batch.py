@@ -12,12 +12,12 @@ import pytest
 from kvctl.client.batch import Batch
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult
-from kvctl.gateway.redis.block import Attempt
-from kvctl.gateway.redis.command_context import GatewayContext
-from kvctl.gateway.redis.dispatch import COMMANDS, dispatch
-from kvctl.gateway.redis.lua_interpreter import LuaInterpreter
-from kvctl.gateway.redis.session import RedisSession
-from kvctl.gateway.redis.snapshot import run_attempt
+from kvctl.extensions.gateways.redis.block import Attempt
+from kvctl.extensions.gateways.redis.command_context import GatewayContext
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS, dispatch
+from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter
+from kvctl.extensions.gateways.redis.session import RedisSession
+from kvctl.extensions.gateways.redis.snapshot import run_attempt
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.causality.crdt import Updated, Updater
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.gateway.redis import command_context
+from kvctl.extensions.gateways.redis import command_context
 from kvctl_node.coordinator.linearizable.writes import Write
 from kvctl_node.errors import IndeterminateError
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 NOT_AN_INTEGER = "-ERR value is not an integer or out of range"
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 BAD_OFFSET = "-ERR bit offset is not an integer or out of range"
 

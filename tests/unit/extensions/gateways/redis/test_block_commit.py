@@ -9,12 +9,12 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvctl.gateway.redis import block_commit, command_context
-from kvctl.gateway.redis.session import RedisSession
-from kvctl.gateway.redis.transaction_commands import ATOMIC_COMMANDS_MAX
+from kvctl.extensions.gateways.redis import block_commit, command_context
+from kvctl.extensions.gateways.redis.session import RedisSession
+from kvctl.extensions.gateways.redis.transaction_commands import ATOMIC_COMMANDS_MAX
 from kvctl_node.coordinator.linearizable.writes import Write
 from kvctl_node.errors import IndeterminateError, UnavailableError
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 INCREMENT = "MULTI; INCR lin; EXEC"
 

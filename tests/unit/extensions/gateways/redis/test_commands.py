@@ -8,15 +8,15 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvctl.gateway.redis import command_context, scan_commands
-from kvctl.gateway.redis.dispatch import COMMANDS, UNSUPPORTED
-from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
-from kvctl.gateway.redis.resp_encoder import encode
-from kvctl.gateway.redis.scan_commands import Pattern
-from kvctl.gateway.redis.session import PENDING_REPLIES_MAX, RedisSession
+from kvctl.extensions.gateways.redis import command_context, scan_commands
+from kvctl.extensions.gateways.redis.dispatch import COMMANDS, UNSUPPORTED
+from kvctl.extensions.gateways.redis.key_scheduler import OPERATION_TIMEOUT_S
+from kvctl.extensions.gateways.redis.resp_encoder import encode
+from kvctl.extensions.gateways.redis.scan_commands import Pattern
+from kvctl.extensions.gateways.redis.session import PENDING_REPLIES_MAX, RedisSession
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.fake_client import stored_object
-from tests.unit.gateway.redis.memory_batch import IN_FLIGHT, MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import IN_FLIGHT, MemoryGateway
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import pytest
 from kvctl_node.causality.dvvset import merge_objects
 from kvctl_node.errors import IndeterminateError
 from tests.cli.fake_client import stored_object
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 WRONG_TYPE = "-WRONGTYPE Operation against a key holding the wrong kind of value"
 

@@ -9,10 +9,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.gateway.redis import command_context
+from kvctl.extensions.gateways.redis import command_context
 from kvctl_node.errors import UnavailableError
 from tests.cli.fake_client import stored_object
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 NOW_MS = 2_000_000_000_000
 

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvctl.gateway.redis import command_context
+from kvctl.extensions.gateways.redis import command_context
 from kvctl_node.errors import UnavailableError
 from tests.cli.fake_client import stored_object
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 
 def keyspace(reply: str) -> str:

@@ -6,13 +6,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.gateway.redis.command_context import PAGE_KEYS
-from kvctl.gateway.redis.dispatch import dispatch
-from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
-from kvctl.gateway.redis.resp_encoder import encode
-from kvctl.gateway.redis.session import UNSENT_BYTES_MAX
+from kvctl.extensions.gateways.redis.command_context import PAGE_KEYS
+from kvctl.extensions.gateways.redis.dispatch import dispatch
+from kvctl.extensions.gateways.redis.key_scheduler import OPERATION_TIMEOUT_S
+from kvctl.extensions.gateways.redis.resp_encoder import encode
+from kvctl.extensions.gateways.redis.session import UNSENT_BYTES_MAX
 from kvctl_node.errors import UnavailableError
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 KEYS = [b"k%d" % number for number in range(1500)]
 PAIRS = [word for key in KEYS for word in (key, key.upper())]
@@ -24,7 +24,8 @@ def gateway(monkeypatch: pytest.MonkeyPatch) -> MemoryGateway:
     gateway = MemoryGateway()
     batch = gateway.batch
     monkeypatch.setattr(
-        "kvctl.gateway.redis.command_context.monotonic", lambda: (batch.puts + batch.gets) * 0.002
+        "kvctl.extensions.gateways.redis.command_context.monotonic",
+        lambda: (batch.puts + batch.gets) * 0.002,
     )
     gateway.store.scheduler.submit()  # Read the new clock.
     return gateway
@@ -121,7 +122,7 @@ def test_mget_encodes_its_reply_only_as_the_client_reads(gateway: MemoryGateway)
 def test_mget_limits_the_size_of_distinct_values(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl.gateway.redis.multi_key_commands.MGET_BYTES_MAX", 3)
+    monkeypatch.setattr("kvctl.extensions.gateways.redis.multi_key_commands.MGET_BYTES_MAX", 3)
     execute(gateway, b"MSET a 123 b 4")
     assert execute(gateway, b"MGET a a") == encode([b"123", b"123"], 2)
     assert execute(gateway, b"MGET a b").startswith(b"-ERR the values exceed")

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvctl.gateway.redis.resp_parser import (
+from kvctl.extensions.gateways.redis.resp_parser import (
     ARGUMENT_BYTES_MAX,
     ARGUMENTS_MAX,
     LINE_BYTES_MAX,

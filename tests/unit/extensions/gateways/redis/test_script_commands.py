@@ -8,11 +8,11 @@ import signal
 
 import pytest
 
-from kvctl.gateway.redis import command_context, script_commands, script_worker
-from kvctl.gateway.redis.block import Attempt, AttemptResult, Block
-from kvctl.gateway.redis.lua_interpreter import digest_of
-from kvctl.gateway.redis.read_modify_write import ABSENT, Entry
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from kvctl.extensions.gateways.redis import command_context, script_commands, script_worker
+from kvctl.extensions.gateways.redis.block import Attempt, AttemptResult, Block
+from kvctl.extensions.gateways.redis.lua_interpreter import digest_of
+from kvctl.extensions.gateways.redis.read_modify_write import ABSENT, Entry
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 WRITE = "redis.call('incr', KEYS[1])"
 

@@ -9,11 +9,11 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
-from kvctl.gateway.redis.resp_encoder import bulk
-from kvctl.gateway.redis.server import GatewayServer
-from kvctl.gateway.redis.session import PENDING_REPLIES_MAX, UNSENT_BYTES_MAX
+from kvctl.extensions.gateways.redis.resp_encoder import bulk
+from kvctl.extensions.gateways.redis.server import GatewayServer
+from kvctl.extensions.gateways.redis.session import PENDING_REPLIES_MAX, UNSENT_BYTES_MAX
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
-from tests.unit.gateway.redis.memory_batch import MemoryGateway
+from tests.unit.extensions.gateways.redis.memory_batch import MemoryGateway
 
 LARGE = bytes(UNSENT_BYTES_MAX)
 
@@ -150,7 +150,9 @@ def test_only_busy_connections_are_reset() -> None:
 def test_batch_mode_runs_a_transaction_as_a_pipeline(
     monkeypatch: pytest.MonkeyPatch, commands: str, replies: str
 ) -> None:
-    monkeypatch.setattr("kvctl.gateway.redis.transaction_commands.TRANSACTION_BYTES_MAX", 50_000)
+    monkeypatch.setattr(
+        "kvctl.extensions.gateways.redis.transaction_commands.TRANSACTION_BYTES_MAX", 50_000
+    )
     gateway = MemoryGateway()
     gateway.store.batches_transactions = True
     assert converse(gateway, commands).endswith(f"{replies} +OK")

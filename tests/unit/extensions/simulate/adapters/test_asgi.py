@@ -8,8 +8,8 @@ import pytest
 import redis.asyncio
 
 import kvctl
+from kvctl.extensions.simulate import notes
 from kvctl.manual.catalog import topic_text
-from kvctl.simtest import notes
 from tests.support.redis_stand_in import redis_stand_in
 
 fastapi = pytest.importorskip("fastapi")

@@ -15,7 +15,7 @@ import redis
 import redis.asyncio
 
 import kvctl
-from kvctl.simtest.notes import collected_notes
+from kvctl.extensions.simulate.notes import collected_notes
 from tests.support.redis_programs import PORT, async_store, store
 from tests.support.simulated import simulate
 

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def future_versions(monkeypatch):
-    from kvctl.simtest.adapters.versions import installed_version
+    from kvctl.extensions.simulate.adapters.versions import installed_version
 
     installed_version.cache_clear()
     monkeypatch.setattr(metadata, "version", lambda package: "2.42.99")
@@ -82,7 +82,10 @@ def test_a_watch_of_several_keys_replays(monkeypatch):
 def test_a_change_in_fakeredis_names_the_version_to_install(name, monkeypatch):
     simulate(store.ping, redis=True)
     if name.endswith("Database"):
-        for module in "kvctl.simtest.redis.fakeredis_server", "kvctl.simtest.redis.before_images":
+        for module in (
+            "kvctl.extensions.simulate.redis.fakeredis_server",
+            "kvctl.extensions.simulate.redis.before_images",
+        ):
             monkeypatch.delitem(sys.modules, module)
             monkeypatch.delattr(module)
         monkeypatch.delattr(name)
@@ -107,7 +110,7 @@ def test_a_change_in_kombu_names_the_version_to_install(monkeypatch):
 
 
 def test_the_locked_versions_are_listed_as_tested(request):
-    from kvctl.simtest.adapters.versions import TESTED_VERSIONS
+    from kvctl.extensions.simulate.adapters.versions import TESTED_VERSIONS
 
     locked = (request.config.rootpath / "requirements.lock").read_text().splitlines()
     for package, versions in TESTED_VERSIONS.items():

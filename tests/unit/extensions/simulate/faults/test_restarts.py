@@ -12,7 +12,7 @@ import redis.asyncio
 
 import kvctl
 from kvctl.errors import SimulationError
-from kvctl.simtest import notes
+from kvctl.extensions.simulate import notes
 from kvctl_node.errors import InvalidRequestError
 from tests.support.redis_programs import PORT
 from tests.support.restart_programs import (

@@ -3,10 +3,10 @@
 import math
 from collections import Counter
 
-from kvctl.sim.hosts import WALL_START_MS
-from kvctl.simtest.faults.kinds import Action, Kind, Step
-from kvctl.simtest.faults.random_schedule import RandomSchedule, SearchPlan
-from kvctl.simtest.faults.schedule import parse_schedule
+from kvctl.extensions.simulate.faults.kinds import Action, Kind, Step
+from kvctl.extensions.simulate.faults.random_schedule import RandomSchedule, SearchPlan
+from kvctl.extensions.simulate.faults.schedule import parse_schedule
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 
 NODES = ("n1", "n2", "n3")
 

@@ -17,7 +17,7 @@ import pytest
 import redis
 
 import kvctl
-from kvctl.gateway.redis.lua_interpreter import ScriptLimits
+from kvctl.extensions.gateways.redis.lua_interpreter import ScriptLimits
 from tests.support.redis_programs import PORT, async_store, store
 from tests.support.simulated import simulate
 
@@ -147,7 +147,8 @@ def observe_server():
 
 @pytest.mark.long
 def test_replies_are_the_same_on_replay_and_in_another_process(request):
-    code = "from tests.unit.simtest.redis.test_complete_redis import *; print(observe_server())"
+    module = "tests.unit.extensions.simulate.redis.test_complete_redis"
+    code = f"from {module} import *; print(observe_server())"
     env = {**os.environ, "PYTHONHASHSEED": "1"}
     other = subprocess.check_output(
         [sys.executable, "-c", code], env=env, cwd=request.config.rootpath
@@ -177,7 +178,7 @@ def test_what_the_server_lacks_fails_the_test_even_if_swallowed(use, reason, mon
             use()
 
     limits = ScriptLimits(instructions=1000)
-    monkeypatch.setattr("kvctl.simtest.redis.fakeredis_server.SCRIPT_LIMITS", limits)
+    monkeypatch.setattr("kvctl.extensions.simulate.redis.fakeredis_server.SCRIPT_LIMITS", limits)
     with pytest.raises(kvctl.SimulationError, match=f"unsupported use of Redis: .*{reason}"):
         values(swallow)
 

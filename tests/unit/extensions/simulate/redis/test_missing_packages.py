@@ -19,7 +19,7 @@ def failure(function, server=True):
 
 
 def test_no_client_library(monkeypatch):
-    monkeypatch.setattr("kvctl.simtest.redis.server_choice.find_spec", lambda _: None)
+    monkeypatch.setattr("kvctl.extensions.simulate.redis.server_choice.find_spec", lambda _: None)
     text = failure(dict)
     assert "requires redis-py" in text
     assert " redis`" in text
@@ -31,7 +31,7 @@ def test_an_old_client_library(monkeypatch):
 
 
 def test_scripts_on_the_complete_server(monkeypatch):
-    monkeypatch.setattr("kvctl.simtest.redis.fakeredis_commands._HAS_LUA", False)
+    monkeypatch.setattr("kvctl.extensions.simulate.redis.fakeredis_commands._HAS_LUA", False)
     assert " 'lupa>=" in failure(lambda: store.eval("return 1", 0))
 
 
@@ -39,10 +39,14 @@ def test_scripts_on_the_gateway(monkeypatch):
     def without_lupa(_seed):
         raise ImportError
 
-    monkeypatch.setattr("kvctl.simtest.redis.gateway_server.LuaInterpreter", without_lupa)
+    monkeypatch.setattr(
+        "kvctl.extensions.simulate.redis.gateway_server.LuaInterpreter", without_lupa
+    )
     assert " 'lupa>=" in failure(lambda: store.eval("return 1", 0), "gateway")
 
 
 def test_json_commands(monkeypatch):
-    monkeypatch.setattr("kvctl.simtest.redis.fakeredis_commands.find_spec", lambda _: None)
+    monkeypatch.setattr(
+        "kvctl.extensions.simulate.redis.fakeredis_commands.find_spec", lambda _: None
+    )
     assert " jsonpath-ng`" in failure(lambda: store.execute_command("JSON.UNKNOWN", "k"))

@@ -4,7 +4,7 @@ import pytest
 import redis
 
 import kvctl
-from kvctl.simtest.notes import collected_notes
+from kvctl.extensions.simulate.notes import collected_notes
 from tests.support.restart_programs import FAILOVER, RESTART, impatient_store, replay, store
 from tests.support.simulated import simulate
 

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 
 import kvctl
-from kvctl.sim.hosts import WALL_START_MS
+from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
 from tests.support.simulated import simulate, write
 
 START_S = WALL_START_MS / 1000

@@ -20,7 +20,7 @@ import redis
 import redis.asyncio
 
 import kvctl
-from kvctl.simtest import notes
+from kvctl.extensions.simulate import notes
 from tests.support.redis_stand_in import redis_stand_in
 from tests.support.simulated import simulate, write
 
@@ -43,7 +43,7 @@ def server():
 def patient_simulator(monkeypatch):
     """Let a real thread take longer than usual, as it can on a busy host."""
     for module in "runtime.locks", "redis.earlier_threads":
-        monkeypatch.setattr(f"kvctl.simtest.{module}.REAL_THREAD_WAIT_S", 10)
+        monkeypatch.setattr(f"kvctl.extensions.simulate.{module}.REAL_THREAD_WAIT_S", 10)
 
 
 def count(store):

@@ -12,7 +12,7 @@ import redis
 import redis.asyncio
 
 import kvctl
-from kvctl.simtest.notes import collected_notes
+from kvctl.extensions.simulate.notes import collected_notes
 from tests.support.redis_stand_in import redis_stand_in
 
 pytest.importorskip("fakeredis")

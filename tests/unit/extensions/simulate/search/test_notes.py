@@ -29,7 +29,7 @@ class UnavailableError(Exception):
 def search(monkeypatch, capsys):
     """Return a function that runs a test as if outside pytest, and returns its notes."""
     with suppress(ImportError):
-        monkeypatch.setattr("kvctl.simtest.notes._collectors", [])
+        monkeypatch.setattr("kvctl.extensions.simulate.notes._collectors", [])
 
     def run(test, **options):
         kvctl.simulate(**{"redis": True, "runs": 15, **options})(test)()

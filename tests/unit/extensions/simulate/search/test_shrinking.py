@@ -7,8 +7,8 @@ import pytest
 import redis
 
 import kvctl
-from kvctl.simtest.faults.schedule import parse_schedule
-from kvctl.simtest.search import searcher
+from kvctl.extensions.simulate.faults.schedule import parse_schedule
+from kvctl.extensions.simulate.search import searcher
 from tests.support.redis_programs import store
 
 pytest.importorskip("fakeredis")

@@ -13,8 +13,8 @@ from contextlib import suppress
 import pytest
 
 import kvctl
-from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.driver import Driver
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.driver import Driver
 from tests.support.buggy_programs import PROGRAMS, search
 from tests.support.simulated import simulate, write
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 
 import kvctl
-from kvctl.simtest import notes
+from kvctl.extensions.simulate import notes
 from tests.support import window_programs
 from tests.support.redis_programs import PORT, store
 from tests.support.simulated import simulate

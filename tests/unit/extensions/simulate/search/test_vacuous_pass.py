@@ -5,7 +5,7 @@ import time
 import pytest
 
 import kvctl
-from kvctl.simtest.notes import collected_notes
+from kvctl.extensions.simulate.notes import collected_notes
 from tests.support.redis_programs import store
 from tests.support.simulated import simulate
 

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.sim.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node import server
 from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError, StorageError

@@ -1,0 +1,7 @@
+"""Gateways that serve the cluster to Redis and HTTP clients, each from its own process.
+
+* `redis` and `http`: the two servers.
+* `error_log`: the latest error replies of both.
+
+Their settings are in `kvctl.gateway`, because the core starts and stops their processes.
+"""
