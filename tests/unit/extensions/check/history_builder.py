@@ -151,7 +151,9 @@ class SingleCopyStore:
         f = self._rng.choice(WRITE_OPERATIONS[self._workload])
         self._written += 1
         if f == "remove":
-            return f, f"v{self._rng.randint(1, self._written)}"
+            # As in the real workloads, a removal never races with the addition of its element.
+            added = [line.value for line in self._lines if (line.f, line.type) == ("add", "ok")]
+            return (f, self._rng.choice(added)) if added else ("read", None)
         if self._workload == "counter":
             return f, self._rng.randint(1, 5)
         return f, None if f == "delete" else f"v{self._written}"
