@@ -28,9 +28,9 @@ from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import natural_order, summarize_list
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, LATE_LABELS, Pace, next_pace
+from kvctl_node.membership.slow_nodes import SlowNodes, Slowness
 from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
-from kvctl_node.ring.bypass import SlowNodes
 
 
 class LateNode(NamedTuple):
@@ -50,14 +50,24 @@ class Lateness(NamedTuple):
     links: Mapping[tuple[str, str], int]
     """The longer of the two ends' round trips, in milliseconds."""
     stragglers: frozenset[str]
-    """The nodes that a peer may bypass (`kvctl_node.ring.bypass`)."""
+    """The nodes that a peer may bypass (`kvctl_node.membership.bypass`)."""
     catching_up: frozenset[str]
     """The nodes that may lack writes because of a bypass, including the stragglers."""
 
     @property
     def slow_nodes(self) -> SlowNodes:
         """The slow nodes, as a prompt coordinator knows them."""
-        return SlowNodes(self.nodes.keys(), self.stragglers, self.stragglers, self.catching_up)
+        return SlowNodes(
+            {name: self._slowness(name) for name in self.catching_up.union(self.nodes)}
+        )
+
+    def _slowness(self, name: str) -> Slowness:
+        if name in self.stragglers:
+            return Slowness(Pace.TOO_LATE, Lag.STRAGGLER)
+        return Slowness(
+            self.nodes[name].pace if name in self.nodes else Pace.PROMPT,
+            Lag.CATCHING_UP if name in self.catching_up else Lag.NONE,
+        )
 
 
 def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int) -> Lateness:

@@ -40,6 +40,7 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.core.node import Node
 from kvctl_node.errors import CorruptRecordError
+from kvctl_node.membership import bypass
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Instant, Record, StorageEngine
@@ -59,7 +60,6 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.peer_request_handlers import ReplicaService
 from kvctl_node.replication.replica.trim_policy import ProofPlan
-from kvctl_node.ring import bypass
 from kvctl_node.ring.preference_list import assign_slots
 
 Mutant = Callable[[pytest.MonkeyPatch], None]

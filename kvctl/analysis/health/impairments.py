@@ -22,10 +22,12 @@ from kvctl.analysis.cluster_view.connectivity import (
     rebuilding_ranges,
 )
 from kvctl_node.config.sections import TimingConfig
+from kvctl_node.membership.bypass import is_straggler
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, Pace, next_pace
+from kvctl_node.membership.slow_nodes import SlowNodes, Slowness
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
+from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.ring.bypass import SlowNodes, is_straggler
 
 CLIENT_TIMEOUT_MS = 5000
 """The default timeout of kvctl's clients."""
@@ -136,12 +138,16 @@ class Impairments:
         }
         return {
             node: SlowNodes(
-                stragglers.union(self.late[node]),
-                slow - {node},
-                stragglers & slow - {node},
-                stragglers,
+                {
+                    name: Slowness(
+                        pace=paces.get(name, Pace.PROMPT),
+                        lag=Lag.STRAGGLER if name in stragglers else Lag.NONE,
+                    )
+                    for name in stragglers.union(paces)
+                },
+                observer=node,
             )
-            for node, slow in too_late.items()
+            for node, paces in self.late.items()
         }
 
     def _has_prompt_peer(self, node: str) -> bool:

@@ -6,7 +6,7 @@ fallback for each missing primary (DeCandia et al., "Dynamo", SOSP 2007, section
 node coordinates the request if it fills a slot itself, and otherwise forwards it to one that does.
 
 * In sloppy mode, a request may bypass a straggler, and then waits for the other primaries
-  (`kvctl_node.ring.bypass`). A get still asks the straggler if the fallback lacks the key.
+  (`kvctl_node.membership.bypass`). A get still asks the straggler if the fallback lacks the key.
 * A put needs W nodes that store it in time. A node that answers probes in time keeps its slot even
   if its disk is full or the put never reaches it. The put must also learn which versions it
   replaces, from R primaries or, in sloppy mode, from every node that fills a slot.
@@ -36,13 +36,8 @@ from kvctl.analysis.health.impairments import Impairments
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.sections import permits_stale_read
-from kvctl_node.ring.bypass import (
-    SlowNodes,
-    assign_prompt_slots,
-    can_bypass,
-    find_avoided,
-    find_awaited,
-)
+from kvctl_node.membership.bypass import assign_prompt_slots, can_bypass, find_avoided, find_awaited
+from kvctl_node.membership.slow_nodes import NO_SLOW_NODES, SlowNodes
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.preference_list import PreferenceList
 
@@ -282,7 +277,7 @@ class _Range:
         primaries = [name for name in self._primaries if name in reach]
         has_vacancy = len(primaries) < min(len(reach), len(self._primaries))
         if self._quorum.mode == "strict" or (
-            not has_vacancy and slow.stragglers.isdisjoint(primaries)
+            not has_vacancy and slow.bypassable.isdisjoint(primaries)
         ):
             return primaries
         self.has_used_fallbacks = True
@@ -293,11 +288,11 @@ class _Range:
         return [slot.node for slot in slots if slot.node is not None]
 
     def _slow_nodes(self, node: str) -> SlowNodes:
-        slow = self._state.slow_nodes.get(node, SlowNodes())
+        slow = self._state.slow_nodes.get(node, NO_SLOW_NODES)
         members, quorum = self._model.ring.members, self._quorum
         if can_bypass(len(members), quorum.n, quorum.w, is_sloppy=quorum.mode == "sloppy"):
             return slow
-        return SlowNodes()
+        return NO_SLOW_NODES
 
     @property
     def _dc_by_node(self) -> dict[str, str]:
@@ -311,7 +306,7 @@ class _Range:
         `stored` holds the nodes that acknowledge a write, and is None for a read.
         """
         slow, reach = self._slow_nodes(coordinator), self._state.reach[coordinator]
-        if not slow.catching_up:
+        if not slow.lagging:
             return True
         primaries = [name for name in self._primaries if name in reach]
         plan, dcs = self._plan(coordinator), self._dc_by_node
@@ -345,7 +340,7 @@ class _Range:
         state, readers, r = self._state, self._readers(coordinator), self._quorum.r
         if r > 1 and not self._has_awaited(coordinator, readers):
             return ReadAvailability.NONE
-        bypassed = self._slow_nodes(coordinator).stragglers & {*self._primaries}
+        bypassed = self._slow_nodes(coordinator).bypassable & {*self._primaries}
         readers |= {name for name in bypassed if state.answers_get(coordinator, name)}
         if self._has_quorum(coordinator, readers & self._authoritative, r, reads=True):
             return ReadAvailability.ALL

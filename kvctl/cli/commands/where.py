@@ -22,7 +22,7 @@ from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import OutputFormat, Table, escape_line
-from kvctl_node.ring.bypass import assign_prompt_slots
+from kvctl_node.membership.bypass import assign_prompt_slots
 from kvctl_node.ring.preference_list import PreferenceList
 
 

@@ -12,7 +12,7 @@ from kvctl.analysis.cluster_view.connectivity import (
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.range_strip import RangeStrip
-from kvctl_node.ring.bypass import assign_prompt_slots
+from kvctl_node.membership.bypass import assign_prompt_slots
 from kvctl_node.ring.preference_list import Slot
 
 

@@ -1,4 +1,4 @@
-"""The primaries that a request waits for during and after a bypass (`kvctl_node.ring.bypass`).
+"""The primaries that a request waits for during and after a bypass (`membership.bypass`).
 
 A request that asks for a single replica is an exception in these cases:
 
@@ -14,7 +14,7 @@ from collections.abc import Collection, Sequence
 
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.ring.bypass import find_avoided, find_awaited, is_current
+from kvctl_node.membership.bypass import find_avoided, find_awaited, is_current
 
 
 def add_awaited(
@@ -29,7 +29,7 @@ def add_awaited(
     if count == 1 and not read_plan.groups and (not reads or _may_read_alone(here, primaries)):
         return plan
     is_bypassing = False
-    if read_plan.fallbacks and slow.stragglers:
+    if read_plan.fallbacks and slow.bypassable:
         preference = ring.preference_list(partition)
         unreachable = {*liveness.peers} - liveness.reachable
         avoided = find_avoided(preference, unreachable, read_plan.by_node, ring.dc_by_node)
@@ -70,4 +70,5 @@ def _may_read_alone(here: CoordinatingNode, primaries: Sequence[str]) -> bool:
 
 def _permits_stale_read(here: CoordinatingNode) -> bool:
     """Return whether a read with R=1 may be stale, because waiting could only time out."""
-    return here.liveness.reachable <= here.liveness.too_late and here.quorum.w < here.quorum.n
+    liveness = here.liveness
+    return liveness.reachable <= liveness.slow_nodes.too_late and here.quorum.w < here.quorum.n

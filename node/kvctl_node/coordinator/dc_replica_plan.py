@@ -57,7 +57,7 @@ class DcReplicaPlanner(ReplicaPlanner):
         )
         cache_key = replicas, level, reads, self._quorum.resolve_mode(requested_mode), unreachable
         # Whether a straggler is bypassed also depends on the paces of the other nodes.
-        has_stragglers = bool(self._liveness.slow_nodes.stragglers)
+        has_stragglers = bool(self._liveness.slow_nodes.bypassable)
         plan = None if has_stragglers else self._cache.get(cache_key)
         if plan is None:
             plan = super()._plan_read_replicas(partition, requested_mode, level, reads=reads)

@@ -113,7 +113,7 @@ def describe_shortfall(
 
 
 def _describe_awaited(quorum: Quorum, plan: ReplicaPlan) -> str:
-    """Explain why a request that had enough replies needed more (`kvctl_node.ring.bypass`)."""
+    """Explain why a request that had enough replies needed more (`membership.bypass`)."""
     needed = ", ".join(sorted(node for node in quorum.awaited if node not in quorum.acked))
     if plan.read_plan.is_bypassing:
         return f"a request that bypasses a straggler also needs {needed}"

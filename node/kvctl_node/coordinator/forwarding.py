@@ -91,7 +91,8 @@ class ForwardedRequest(RequestCoordinator):
         return self._prefer_prompt(untried)[:1]
 
     def _prefer_prompt(self, targets: list[str]) -> list[str]:
-        return [target for target in targets if target not in self.here.liveness.late] or targets
+        late = self.here.liveness.slow_nodes.late
+        return [target for target in targets if target not in late] or targets
 
     def _candidates(self) -> list[str]:
         """Return the nodes to forward to, preferring primaries and the local data center."""

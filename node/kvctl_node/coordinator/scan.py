@@ -393,12 +393,10 @@ class ScanCoordinator(RequestCoordinator):
         unverified = frozenset[int]().union(*unproven.values())
         last = len(owners) - 1 if horizon is None else horizon.partition
         satisfied: set[tuple[str, ...]] = set()
-        is_any_catching_up = bool(self.here.liveness.slow_nodes.catching_up)
+        is_any_lagging = bool(self.here.liveness.slow_nodes.lagging)
         for partition in range(self._request.partition, last + 1):
             group = self._nodes_to_query(owners[partition])
-            if is_any_catching_up and may_miss_bypassing_write(
-                self.here, group, self._pages, needed
-            ):
+            if is_any_lagging and may_miss_bypassing_write(self.here, group, self._pages, needed):
                 yield partition
             elif partition in unverified:
                 if (

@@ -1,4 +1,4 @@
-"""The catch-up of a node that its peers may have bypassed (`kvctl_node.ring.bypass`).
+"""The catch-up of a node that its peers may have bypassed (`kvctl_node.membership.bypass`).
 
 A catch-up begins when the node reports that it is a straggler, which is before any peer can bypass
 it. Each probe response says whether its sender *withholds writes* from the receiver: whether it

@@ -7,7 +7,6 @@ immutable values: no I/O, clock or randomness.
 * `partitioner`: hashes a key to a partition and a Merkle leaf.
 * `partition_map`: the N replicas of each partition, and the encoding that clients receive.
 * `preference_list`: the primary replicas of a partition, followed by its fallback nodes.
-* `bypass`: which slow primaries a request leaves out, and which it must wait for.
 * `quota`: how many replicas each node should hold, given its capacity and zone.
 * `claim`: assigns partitions to nodes, in a new cluster and after each membership change.
 * `initial_assignment`, `rebalance`, `primary_balancing`: the steps of the claim algorithm.

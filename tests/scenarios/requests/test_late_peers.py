@@ -186,9 +186,9 @@ def test_large_cluster_notices_a_recovery_without_waiting_for_each_turn():
     cluster = LateCluster(21, partitions=32)
     liveness = cluster.node("n1").parts.membership.liveness
     inject(cluster, LastingFault(21, ("n1",), "link", 0.5))
-    assert cluster.run_until(lambda: len(liveness.late) == 20, 30)
+    assert cluster.run_until(lambda: len(liveness.slow_nodes.late) == 20, 30)
     cluster.network.quality.clear()
-    assert cluster.run_until(lambda: not liveness.late, 2)
+    assert cluster.run_until(lambda: not liveness.slow_nodes.late, 2)
 
 
 @pytest.mark.parametrize(

@@ -192,7 +192,7 @@ def test_slow_disk_redirects_a_request_that_needs_no_peer():
     cluster = pinned_cluster()
     cluster.report("n2")
     cluster.hosts["n1"].storage.commit_durations_s = (0.5, 0.5)
-    assert cluster.run_until(lambda: bool(cluster.liveness.late), 2)
+    assert cluster.run_until(lambda: bool(cluster.liveness.slow_nodes.late), 2)
     assert is_redirected(cluster, "get", next(cluster.keys_on("n1", "n2")), r=1)
 
 
@@ -242,7 +242,7 @@ def test_slow_disk_passes_the_check_of_a_client_if_no_peer_is_better():
     cluster = pinned_cluster()
     cluster.report(*cluster.liveness.peers, fast_peers=0)
     cluster.hosts["n1"].storage.commit_durations_s = (0.5, 0.5)
-    assert cluster.run_until(lambda: bool(cluster.liveness.late), 2)
+    assert cluster.run_until(lambda: bool(cluster.liveness.slow_nodes.late), 2)
     assert not is_redirected(cluster, "get", "")
 
 

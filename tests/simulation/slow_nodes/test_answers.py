@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from kvctl_node.coordinator import awaited_primaries, scan
-from kvctl_node.membership import peer_health_check, service
+from kvctl_node.membership import bypass, peer_health_check, service
 from kvctl_node.membership.catch_up import CatchUp
+from kvctl_node.membership.slow_nodes import SlowNodes
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.ring import bypass
 from tests.simulation.slow_nodes.answers import (
     TOO_LATE_S,
     SlowFault,
@@ -61,10 +61,15 @@ def test_slowness_causes_no_wrong_answer(name):
 
 
 def any_late_peer_is_a_straggler(patch):
-    def slow_nodes(late, too_late, stragglers, catching_up):
-        return bypass.SlowNodes(late, too_late, too_late, catching_up)
+    class Credulous(SlowNodes):
+        def __init__(self, standings, *, observer):
+            super().__init__(standings, observer=observer)
+            self.bypassable = self.too_late - {observer}
 
-    patch.setattr(peer_health_check, "SlowNodes", lambda *sets: slow_nodes(*sets or [set()] * 4))
+        def check_invariants(self, observer):
+            """Leave it to the property to catch the mutant."""
+
+    patch.setattr(peer_health_check, "SlowNodes", Credulous)
 
 
 def last_current_primary_is_bypassed(patch):

@@ -10,8 +10,9 @@ from kvctl.engine.reports import ClusterStatus
 from kvctl.metrics.exposition import _metric_families
 from kvctl_node.config import QuorumConfig
 from kvctl_node.membership.pace import Pace
+from kvctl_node.membership.slow_nodes import Slowness
+from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.ring.bypass import SlowNodes
 from tests.support.node_statuses import node_status
 
 NODES = ("n1", "n2", "n3", "n4", "n10")
@@ -89,12 +90,14 @@ def test_a_report_without_a_round_trip_is_no_evidence() -> None:
     assert (lateness.nodes, lateness.links) == ({}, {})
 
 
-def test_a_prompt_coordinator_finds_only_the_stragglers_too_late() -> None:
+def test_a_prompt_coordinator_knows_the_pace_and_the_lag_of_each_slow_node() -> None:
     snapshots = reported_by_n1(n2={"lag": "straggler"}, n3={"lag": "catching up"})
     lateness = find_lateness(snapshots | slow_disks(n2=900, n4=250), TIMEOUT_MS)
-    assert lateness.slow_nodes == SlowNodes(
-        late={"n2", "n4"}, too_late={"n2"}, stragglers={"n2"}, catching_up={"n2", "n3"}
-    )
+    assert lateness.slow_nodes.by_node == {
+        "n2": Slowness(TOO_LATE, Lag.STRAGGLER),
+        "n3": Slowness(lag=Lag.CATCHING_UP),
+        "n4": Slowness(LATE),
+    }
 
 
 @pytest.mark.parametrize(

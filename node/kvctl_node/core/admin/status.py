@@ -36,7 +36,7 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
     for name in sorted(detector.members):
         watch = detector.members[name]
         member = gossip.members.get(member_id(name)) or Member(member_id(name))
-        is_late = name in liveness.late and name in liveness.reachable
+        is_late = name in liveness.slow_nodes.late and name in liveness.reachable
         view[name] = MemberBelief(
             state=watch.belief.value,
             generation=member.generation,

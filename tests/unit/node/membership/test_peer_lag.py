@@ -34,9 +34,11 @@ class Observer(PeerLiveness):
             for peer in peers:
                 ack = PingAck(next(self._sequences), 1, 1, "", 0, **{"lag": Lag.NONE} | fields)
                 self.on_round_trip(peer, ack, round_trip_s, self.now, multiplier)
+                self.check_invariants()
 
     def assess(self, *, can_be_bypassed=True):
         self.update_lag(self.now, can_be_bypassed=can_be_bypassed)
+        self.check_invariants()
         return self.lag
 
 
@@ -61,9 +63,8 @@ def test_peer_is_a_straggler_only_if_both_ends_agree(observer, round_trip_s, rep
     observer.hear("n2", round_trip_s=round_trip_s)
     observer.hear("n2", round_trip_s=round_trip_s, lag=reported, times=1)
     assert (observer.lag_of("n2"), observer.lag_of("n3")) == (lag, Lag.NONE)
-    assert observer.is_reported_straggler("n2") == (reported is Lag.STRAGGLER)
-    is_late = round_trip_s > FAST_S or reported is Lag.STRAGGLER
-    assert observer.slow_nodes.late == ({"n2"} if is_late else set())
+    assert ("n2" in observer.slow_nodes.stragglers) == (reported is Lag.STRAGGLER)
+    assert observer.slow_nodes.late == ({"n2"} if round_trip_s > FAST_S else set())
     assert observer.slow_nodes.too_late == ({"n2"} if round_trip_s == TOO_LATE_S else set())
 
 
@@ -83,7 +84,7 @@ def test_no_peer_is_a_straggler_while_one_of_an_older_release_is_connected(obser
 def test_closed_connection_discards_the_reports_of_a_peer(observer, report):
     observer.hear("n2", fast_peers=3, **report)
     observer.on_link("n2", False, observer.now)
-    assert observer.slow_nodes == PeerLiveness("n1", PEERS, TimingConfig()).slow_nodes
+    assert not observer.slow_nodes.by_node
     observer.on_link("n2", True, observer.now)
     observer.on_probe("n2", 50, observer.now)
     observer.on_probe_response("n2", 50, observer.now)
@@ -106,8 +107,8 @@ def test_slow_node_is_a_straggler_if_a_peer_has_a_prompt_peer(
     observer.on_own_commits(1.5 if cause == "disk" else 0)
     assert observer.assess(can_be_bypassed=False) is Lag.NONE
     assert observer.assess() is (Lag.STRAGGLER if is_straggler else Lag.NONE)
-    assert ("n1" in observer.slow_nodes.catching_up) == is_straggler
-    assert not observer.slow_nodes.stragglers
+    assert ("n1" in observer.slow_nodes.lagging) == is_straggler
+    assert not observer.slow_nodes.bypassable
 
 
 def test_node_that_is_only_late_is_no_straggler(observer):
@@ -126,7 +127,7 @@ def test_catch_up_ends_after_two_passes_without_withheld_writes(observer):
         observer.hear(*PEERS, times=1, withholds_writes=withholds_writes)
         lags.append(observer.assess())
     assert lags == [Lag.CATCHING_UP] * 7 + [Lag.NONE]
-    assert not observer.slow_nodes.catching_up
+    assert not observer.slow_nodes.lagging
 
 
 def test_response_to_a_probe_from_before_a_pass_does_not_count_in_it(observer):

@@ -1,9 +1,9 @@
 """The bypass rule: which slow primaries a request leaves out, and which it must wait for.
 
 A *straggler* is a node that knows that it is the slow one: its disk, or every peer that it can
-reach, is too late (`kvctl_node.membership.pace`), while other nodes are prompt toward each other. A
-node is *catching up* from when it reports that until it has the writes that it missed
-(`kvctl_node.membership.catch_up`). Any other primary is *current*.
+reach, is too late (`kvctl_node.membership.pace`), while other nodes are prompt toward each other.
+Once it is no longer slow, it is *catching up* until it has the writes that it missed
+(`kvctl_node.membership.catch_up`). In both states it is *lagging*. Any other primary is *current*.
 
 Fallback nodes count toward R and W, so with a bypass, two quorums need not overlap. These rules
 make a read overlap with every acknowledged write again:
@@ -14,7 +14,7 @@ make a read overlap with every acknowledged write again:
 3. A request that bypasses also waits for every other primary. A current primary therefore has
    every write that bypassed another, and a fallback's outdated record cannot decide a read.
 4. Unless its coordinator is a current primary, so does a request for a key with a primary that is
-   catching up. Two primaries that both missed a write therefore cannot decide a read either.
+   lagging. Two primaries that both missed a write therefore cannot decide a read either.
 
 Unreachable primaries are replaced as in any sloppy quorum, and no request waits for them.
 
@@ -25,22 +25,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from typing import NamedTuple
 
+from kvctl_node.membership.slow_nodes import SlowNodes
 from kvctl_node.ring.preference_list import SINGLE_DC, PreferenceList, Slot, assign_slots
-
-
-class SlowNodes(NamedTuple):
-    """What one coordinator knows about the slow nodes."""
-
-    late: AbstractSet[str] = frozenset()
-    """The nodes that are late or too late, including the coordinator if it is slow itself."""
-    too_late: AbstractSet[str] = frozenset()
-    """The peers that are too late."""
-    stragglers: AbstractSet[str] = frozenset()
-    """The peers that are too late, and report that they are stragglers."""
-    catching_up: AbstractSet[str] = frozenset()
-    """The nodes that may lack a write, including the stragglers, and possibly the coordinator."""
 
 
 def can_bypass(members: int, n: int, w: int, *, is_sloppy: bool) -> bool:
@@ -73,14 +60,14 @@ def assign_prompt_slots(
     Unreachable primaries get their fallbacks first, for which stragglers are the last choice. A
     straggler keeps its own slot unless a prompt fallback remains.
     """
-    if not slow.stragglers:
+    if not slow.bypassable:
         return assign_slots(preference, unreachable, dc_by_node)
-    fallbacks = tuple(sorted(preference.fallbacks, key=slow.stragglers.__contains__))
+    fallbacks = tuple(sorted(preference.fallbacks, key=slow.bypassable.__contains__))
     slots = assign_slots(preference._replace(fallbacks=fallbacks), unreachable, dc_by_node)
-    unusable = {*unreachable, *slow.late, *(slot.node for slot in slots)}
+    unusable = {*unreachable, *slow.late, *slow.stragglers, *(slot.node for slot in slots)}
     spare = tuple(node for node in fallbacks if node not in unusable)
     primaries = [node for node in preference.primaries if node not in unreachable]
-    bypassed = _dispensable(primaries, slow.stragglers, slow, dc_by_node)
+    bypassed = _dispensable(primaries, slow.bypassable, slow, dc_by_node)
     assigned = assign_slots(PreferenceList(bypassed, spare), bypassed, dc_by_node)
     replaced = {slot.primary: slot for slot in assigned if slot.node is not None}
     return [replaced.get(slot.primary, slot) for slot in slots]
@@ -114,18 +101,18 @@ def find_awaited(
     does without a primary that is too late, if it has a current one.
     """
     if is_bypassing:
-        unawaited = slow.stragglers
-    elif is_current(coordinator, primaries, slow) or slow.catching_up.isdisjoint(primaries):
+        unawaited = slow.bypassable
+    elif is_current(coordinator, primaries, slow) or slow.lagging.isdisjoint(primaries):
         return ()
     else:
-        unawaited = slow.too_late
+        unawaited = slow.too_late - {coordinator}
     dispensable = _dispensable(primaries, unawaited, slow, dc_by_node)
     return tuple(node for node in primaries if node not in dispensable)
 
 
 def is_current(node: str, primaries: Collection[str], slow: SlowNodes) -> bool:
     """Return whether `node` is one of the `primaries`, and has missed no write by a bypass."""
-    return node in primaries and node not in slow.catching_up
+    return node in primaries and node not in slow.lagging
 
 
 def _dispensable(

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl_node.ring.bypass import (
-    SlowNodes,
+from kvctl_node.membership.bypass import (
     assign_prompt_slots,
     can_bypass,
     find_avoided,
     find_awaited,
     is_straggler,
 )
+from kvctl_node.membership.pace import Pace
+from kvctl_node.membership.slow_nodes import SlowNodes, Standing
+from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.ring.preference_list import PreferenceList
 
 PREFERENCE = PreferenceList(tuple("abc"), tuple("xyz"))
@@ -19,8 +21,14 @@ DC_BY_NODE = dict.fromkeys("aby", "east") | dict.fromkeys("cxz", "west")
 
 
 def slow_nodes(stragglers="", catching_up="", late="", too_late=""):
-    too_late = {*too_late, *stragglers}
-    return SlowNodes({*late} | too_late, too_late, {*stragglers}, {*catching_up, *stragglers})
+    paces = dict.fromkeys(late, Pace.LATE) | dict.fromkeys(too_late + stragglers, Pace.TOO_LATE)
+    lags = dict.fromkeys(catching_up, Lag.CATCHING_UP) | dict.fromkeys(stragglers, Lag.STRAGGLER)
+    return SlowNodes(
+        {
+            node: Standing(paces.get(node, Pace.PROMPT), lags.get(node, Lag.NONE))
+            for node in (*paces, *lags)
+        }
+    )
 
 
 @pytest.mark.parametrize(
@@ -75,6 +83,11 @@ def test_each_data_center_replaces_its_own_primaries(unreachable, slow, planned,
     slots = assign_prompt_slots(PREFERENCE, {*unreachable}, slow, DC_BY_NODE)
     assert [slot.node for slot in slots] == [*planned]
     assert find_avoided(PREFERENCE, {*unreachable}, planned, DC_BY_NODE) == [*avoided]
+
+
+def test_straggler_that_still_seems_prompt_does_not_replace_another():
+    slow = SlowNodes(slow_nodes("a").standings | {"x": Standing(lag=Lag.STRAGGLER)})
+    assert [slot.node for slot in assign_prompt_slots(PREFERENCE, (), slow)] == [*"ybc"]
 
 
 def test_straggler_is_awaited_if_its_data_center_has_no_current_primary():
