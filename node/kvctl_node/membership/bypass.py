@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 
+from kvctl_node.membership.pace import Pace
 from kvctl_node.membership.slow_nodes import SlowNodes
 from kvctl_node.ring.preference_list import SINGLE_DC, PreferenceList, Slot, assign_slots
 
@@ -67,7 +68,7 @@ def assign_prompt_slots(
     unusable = {*unreachable, *slow.late, *slow.stragglers, *(slot.node for slot in slots)}
     spare = tuple(node for node in fallbacks if node not in unusable)
     primaries = [node for node in preference.primaries if node not in unreachable]
-    bypassed = _dispensable(primaries, slow.bypassable, slow, dc_by_node)
+    bypassed = _replaceable(primaries, slow, dc_by_node)
     assigned = assign_slots(PreferenceList(bypassed, spare), bypassed, dc_by_node)
     replaced = {slot.primary: slot for slot in assigned if slot.node is not None}
     return [replaced.get(slot.primary, slot) for slot in slots]
@@ -98,16 +99,19 @@ def find_awaited(
     """Return those of the reachable `primaries` whose replies a request needs besides its quorum.
 
     A catch-up lasts for as long as hints are held. A request that bypasses nothing therefore
-    does without a primary that is too late, if it has a current one.
+    does without any primary that is slower than a current one.
     """
     if is_bypassing:
-        unawaited = slow.bypassable
-    elif is_current(coordinator, primaries, slow) or slow.lagging.isdisjoint(primaries):
+        replaceable = _replaceable(primaries, slow, dc_by_node)
+        return tuple(node for node in primaries if node not in replaceable)
+    if is_current(coordinator, primaries, slow) or slow.lagging.isdisjoint(primaries):
         return ()
-    else:
-        unawaited = slow.too_late - {coordinator}
-    dispensable = _dispensable(primaries, unawaited, slow, dc_by_node)
-    return tuple(node for node in primaries if node not in dispensable)
+    best = _best_current_paces(primaries, slow, dc_by_node)
+    return tuple(
+        node
+        for node in primaries
+        if slow.pace_of(node) <= best.get(dc_by_node.get(node), Pace.TOO_LATE)
+    )
 
 
 def is_current(node: str, primaries: Collection[str], slow: SlowNodes) -> bool:
@@ -115,18 +119,25 @@ def is_current(node: str, primaries: Collection[str], slow: SlowNodes) -> bool:
     return node in primaries and node not in slow.lagging
 
 
-def _dispensable(
-    primaries: Sequence[str],
-    candidates: AbstractSet[str],
-    slow: SlowNodes,
-    dc_by_node: Mapping[str, str],
+def _replaceable(
+    primaries: Sequence[str], slow: SlowNodes, dc_by_node: Mapping[str, str]
 ) -> tuple[str, ...]:
-    """Return the primaries among `candidates` whose data center has a current primary besides."""
-    covered_dcs = {
-        dc_by_node.get(node)
-        for node in primaries
-        if node not in candidates and is_current(node, primaries, slow)
-    }
+    """Return the bypassable `primaries` whose data center has a current primary."""
+    covered_dcs = _best_current_paces(primaries, slow, dc_by_node)
     return tuple(
-        node for node in primaries if node in candidates and dc_by_node.get(node) in covered_dcs
+        node
+        for node in primaries
+        if node in slow.bypassable and dc_by_node.get(node) in covered_dcs
     )
+
+
+def _best_current_paces(
+    primaries: Sequence[str], slow: SlowNodes, dc_by_node: Mapping[str, str]
+) -> dict[str | None, Pace]:
+    """Return the pace of the fastest current primary in each data center that has one."""
+    best: dict[str | None, Pace] = {}
+    for node in primaries:
+        if is_current(node, primaries, slow):
+            dc = dc_by_node.get(node)
+            best[dc] = min(slow.pace_of(node), best.get(dc, Pace.TOO_LATE))
+    return best

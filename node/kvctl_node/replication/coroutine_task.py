@@ -89,12 +89,14 @@ class TaskRunner:
         responses = yield from self.wait_for(awaited, expected)
         return {node: responses[node, id_] for node, id_ in responses}
 
-    def wait_for(self, awaited: set[Awaited], expected: type[A]) -> Task[dict[Awaited, A]]:
-        """Wait for the `awaited` responses, and return those that arrive before the timeout."""
+    def wait_for(
+        self, awaited: set[Awaited], expected: type[A], *, timeouts: int = 1
+    ) -> Task[dict[Awaited, A]]:
+        """Return the `awaited` responses that arrive within `timeouts` times the timeout."""
         responses: dict[Awaited, A] = {}
         self._awaited, self._responses, self._expected = awaited, responses, expected
         if awaited:
-            yield self.now.monotonic_s + self._timeout_s
+            yield self.now.monotonic_s + timeouts * self._timeout_s
         self._awaited = set()
         return responses
 

@@ -265,3 +265,25 @@ def test_scan_of_one_replica_does_not_trust_a_straggler_if_w_is_all():
     gaps = ScanGaps()
     list(cluster.client.scan(via="n1", gaps=gaps))
     assert gaps.ranges.issuperset(cluster.ring.partitions_of("n1"))
+
+
+def test_hints_from_a_straggler_end_the_catch_up_of_the_other_primaries():
+    cluster = LateCluster()
+    key = cluster.key_on(*names(3))
+    set_links(cluster, between(PAIR, names(5), TOO_LATE_S))
+    assert "n3" in cluster.client.put(cluster.key_on(*PAIR, "n4"), "v", w=3).hinted
+    set_links(cluster, between(names(3), names(5), TOO_LATE_S))
+    set_links(cluster, between(["n3"], names(5), TOO_LATE_S), 20)
+    assert lags(cluster) == {"n3": Lag.STRAGGLER}
+    assert [*cluster.client.put(key, "v", w=3).hinted.values()] == ["n3"]
+
+
+def test_increment_does_not_wait_for_a_late_primary_during_a_catch_up():
+    cluster = LateCluster()
+    key = cluster.key_on(*names(3))
+    hold_hints(cluster)
+    set_links(cluster, between(["n1"], names(5), TOO_LATE_S))
+    cluster.client.increment(key)
+    set_links(cluster, between(["n2"], names(5), 0.7))
+    assert lags(cluster) == {"n1": Lag.CATCHING_UP}
+    assert cluster.client.increment(key, via="n1").total == 2

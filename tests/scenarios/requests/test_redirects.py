@@ -184,6 +184,8 @@ def test_request_that_awaits_a_late_primary_is_redirected():
     key = next(cluster.keys_on("n1", "n2", "n3"))
     cluster.make_catching_up("n1")
     cluster.report("n2", round_trip_s=pinned_paces.LATE_S)
+    assert not is_redirected(cluster, "get", key, r=1), "n3 is current and prompt"
+    cluster.report("n3", round_trip_s=pinned_paces.LATE_S)
     assert is_redirected(cluster, "get", key, r=1) and is_redirected(cluster, "put", key, **BLIND)
     assert not is_redirected(cluster, "put", key, w=1, **BLIND)
 

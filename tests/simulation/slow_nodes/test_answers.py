@@ -62,8 +62,8 @@ def test_slowness_causes_no_wrong_answer(name):
 
 def any_late_peer_is_a_straggler(patch):
     class Credulous(SlowNodes):
-        def __init__(self, standings, *, observer):
-            super().__init__(standings, observer=observer)
+        def __init__(self, by_node, *, observer):
+            super().__init__(by_node, observer=observer)
             self.bypassable = self.too_late - {observer}
 
         def check_invariants(self, observer):
@@ -75,8 +75,8 @@ def any_late_peer_is_a_straggler(patch):
 def last_current_primary_is_bypassed(patch):
     patch.setattr(
         bypass,
-        "_dispensable",
-        lambda primaries, candidates, *_: tuple(node for node in primaries if node in candidates),
+        "_replaceable",
+        lambda primaries, slow, _: tuple(node for node in primaries if node in slow.bypassable),
     )
 
 

@@ -12,7 +12,7 @@ from kvctl_node.membership.bypass import (
     is_straggler,
 )
 from kvctl_node.membership.pace import Pace
-from kvctl_node.membership.slow_nodes import SlowNodes, Standing
+from kvctl_node.membership.slow_nodes import SlowNodes, Slowness
 from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.ring.preference_list import PreferenceList
 
@@ -25,7 +25,7 @@ def slow_nodes(stragglers="", catching_up="", late="", too_late=""):
     lags = dict.fromkeys(catching_up, Lag.CATCHING_UP) | dict.fromkeys(stragglers, Lag.STRAGGLER)
     return SlowNodes(
         {
-            node: Standing(paces.get(node, Pace.PROMPT), lags.get(node, Lag.NONE))
+            node: Slowness(paces.get(node, Pace.PROMPT), lags.get(node, Lag.NONE))
             for node in (*paces, *lags)
         }
     )
@@ -62,6 +62,9 @@ def test_slots_avoid_stragglers(unreachable, slow, planned, avoided):
         pytest.param("x", slow_nodes(catching_up="xy"), False, "", id="all primaries current"),
         pytest.param("a", slow_nodes("", "a", too_late="c"), False, "ab", id="b is current"),
         pytest.param("a", slow_nodes("", "ab", too_late="c"), False, "abc", id="only c is current"),
+        pytest.param("a", slow_nodes("", "a", late="c"), False, "ab", id="c is late"),
+        pytest.param("a", slow_nodes("", "a", late="bc"), False, "abc", id="both are late"),
+        pytest.param("a", slow_nodes("", "a", "b", too_late="c"), False, "ab", id="c is slower"),
     ],
 )
 def test_request_waits_until_a_current_primary_has_replied(
@@ -86,7 +89,7 @@ def test_each_data_center_replaces_its_own_primaries(unreachable, slow, planned,
 
 
 def test_straggler_that_still_seems_prompt_does_not_replace_another():
-    slow = SlowNodes(slow_nodes("a").standings | {"x": Standing(lag=Lag.STRAGGLER)})
+    slow = SlowNodes(slow_nodes("a").by_node | {"x": Slowness(lag=Lag.STRAGGLER)})
     assert [slot.node for slot in assign_prompt_slots(PREFERENCE, (), slow)] == [*"ybc"]
 
 
