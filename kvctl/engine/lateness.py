@@ -28,7 +28,7 @@ from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import natural_order, summarize_list
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, LATE_LABELS, Pace, next_pace
-from kvctl_node.membership.slow_nodes import SlowNodes, Slowness
+from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
 from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
 

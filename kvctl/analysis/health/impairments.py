@@ -24,7 +24,7 @@ from kvctl.analysis.cluster_view.connectivity import (
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.membership.bypass import is_straggler
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, Pace, next_pace
-from kvctl_node.membership.slow_nodes import SlowNodes, Slowness
+from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot

@@ -23,7 +23,7 @@ from kvctl_node.membership.pace import Pace
 from kvctl_node.protocol.peer_messages import Lag
 
 
-class Standing(NamedTuple):
+class Slowness(NamedTuple):
     """The pace and the lag of one node. The defaults describe a healthy node."""
 
     pace: Pace = Pace.PROMPT
@@ -31,17 +31,17 @@ class Standing(NamedTuple):
     """The `Lag` that the node last reported, or None if its release reports none."""
 
 
-HEALTHY: Final = Standing()
+HEALTHY: Final = Slowness()
 
 
 class SlowNodes:
-    """An immutable index of the standings that one observer knows."""
+    """An immutable index of the paces and lags that one observer knows."""
 
-    __slots__ = ("bypassable", "lagging", "late", "standings", "stragglers", "too_late")
+    __slots__ = ("by_node", "bypassable", "lagging", "late", "stragglers", "too_late")
 
-    def __init__(self, standings: Mapping[str, Standing], *, observer: str = "") -> None:
-        """Index `standings`, which may omit the healthy nodes and include the `observer`."""
-        self.standings = {node: each for node, each in standings.items() if each != HEALTHY}
+    def __init__(self, by_node: Mapping[str, Slowness], *, observer: str = "") -> None:
+        """Index `by_node`, which may omit the healthy nodes and include the `observer`."""
+        self.by_node = {node: each for node, each in by_node.items() if each != HEALTHY}
         self.late = self._select(lambda each: each.pace >= Pace.LATE)
         self.too_late = self._select(lambda each: each.pace is Pace.TOO_LATE)
         self.lagging = self._select(lambda each: bool(each.lag))
@@ -50,11 +50,11 @@ class SlowNodes:
         if self._select(lambda each: each.lag is None):
             self.bypassable = frozenset()
 
-    def _select(self, matches: Callable[[Standing], bool]) -> frozenset[str]:
-        return frozenset(node for node, standing in self.standings.items() if matches(standing))
+    def _select(self, matches: Callable[[Slowness], bool]) -> frozenset[str]:
+        return frozenset(node for node, each in self.by_node.items() if matches(each))
 
     def pace_of(self, node: str) -> Pace:
-        return self.standings.get(node, HEALTHY).pace
+        return self.by_node.get(node, HEALTHY).pace
 
     def check_invariants(self, observer: str) -> None:
         """Assert the relations between the sets on which the bypass rule relies."""

@@ -12,7 +12,7 @@ from kvctl_node.membership.bypass import (
     is_straggler,
 )
 from kvctl_node.membership.pace import Pace
-from kvctl_node.membership.slow_nodes import SlowNodes, Slowness
+from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
 from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.ring.preference_list import PreferenceList
 
