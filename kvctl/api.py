@@ -555,22 +555,30 @@ class Cluster:
         """The network fault interface, which needs neither the cluster lock nor running nodes."""
         return Network(self.directory, self._caller)
 
-    def partition(self, *groups: str | Sequence[str], for_s: float | None = None) -> Injected:
+    def partition(
+        self, *groups: str | Sequence[str], for_s: float | None = None, hidden: bool = False
+    ) -> Injected:
         """Create a network partition by dropping all messages between groups of nodes.
 
         Args:
             *groups: The sides of the partition, such as `"n1", "n2,n3"`. A single group is cut
                 off from all other nodes. With several, a node in no group keeps all its links.
             for_s: Seconds after which the fault heals automatically.
+            hidden: Whether to show only the fault's symptoms (see `kvctl help game-day`).
 
         Raises:
             `InvalidRequestError`: A node is unknown or in two groups, or one side is empty.
         """
         links = LinkSelector.parse("partition", groups)
-        return self._inject(links, FaultOptions(drop=True, for_s=for_s))
+        return self._inject(links, FaultOptions(drop=True, for_s=for_s, hidden=bool(hidden)))
 
     def isolate(
-        self, *nodes: str, inward: bool = True, outward: bool = True, for_s: float | None = None
+        self,
+        *nodes: str,
+        inward: bool = True,
+        outward: bool = True,
+        for_s: float | None = None,
+        hidden: bool = False,
     ) -> Injected:
         """Cut nodes off from all other nodes. Clients can still reach them.
 
@@ -579,12 +587,13 @@ class Cluster:
             inward: Whether to drop messages sent to the nodes.
             outward: Whether to drop messages sent by the nodes.
             for_s: Seconds after which the fault heals automatically.
+            hidden: Whether to show only the fault's symptoms (see `kvctl help game-day`).
 
         Raises:
             `InvalidRequestError`: A node is unknown, or there is no link to cut.
         """
         links = LinkSelector.parse("isolate", [nodes], inward=inward, outward=outward)
-        return self._inject(links, FaultOptions(drop=True, for_s=for_s))
+        return self._inject(links, FaultOptions(drop=True, for_s=for_s, hidden=bool(hidden)))
 
     def link(self, *links: str, **options: Any) -> Injected:
         """Drop, delay or duplicate messages on specific links.
@@ -595,9 +604,9 @@ class Cluster:
                 applications' connections, which accept `delay`, `jitter`, `drop`, `reset=True`
                 and `first`.
             **options: The options of `kvctl link`: `drop=True`, `delay="200ms"`, `jitter="50ms"`,
-                `loss="10%"`, `dup="5%"`, `kind="hint"`, `first=3` and `for_="1m"`. The fields of
-                `FaultOptions` also work, such as `delay_ms=200`, `loss=0.1` and `for_s=60`. With
-                only `kind` or `first`, the selected messages are dropped.
+                `loss="10%"`, `dup="5%"`, `kind="hint"`, `first=3`, `for_="1m"` and `hidden=True`.
+                The fields of `FaultOptions` also work, such as `delay_ms=200`, `loss=0.1` and
+                `for_s=60`. With only `kind` or `first`, the selected messages are dropped.
 
         Raises:
             `InvalidRequestError`: An argument is invalid.
@@ -605,21 +614,31 @@ class Cluster:
         effect = parse_link_options(options)
         return self._inject(LinkSelector.parse("link", [links]), effect)
 
-    def clock(self, *nodes: str, skew: str, for_s: float | None = None) -> Injected:
+    def clock(
+        self, *nodes: str, skew: str, for_s: float | None = None, hidden: bool = False
+    ) -> Injected:
         """Set the wall clock of nodes ahead or back.
 
         Args:
             skew: The offset, such as `"1h"` or `"-30s"`. Skews on the same node add up.
             for_s: Seconds after which the fault heals automatically.
+            hidden: Whether to show only the fault's symptoms (see `kvctl help game-day`).
 
         Raises:
             `InvalidRequestError`: An argument is invalid, or the engine is Cassandra.
         """
-        effect = FaultOptions(skew_ms=parse_offset(skew, option="skew"), for_s=for_s)
+        effect = FaultOptions(
+            skew_ms=parse_offset(skew, option="skew"), for_s=for_s, hidden=bool(hidden)
+        )
         return self._inject(LinkSelector.parse("clock", [nodes]), effect, Capability.HOST_FAULTS)
 
     def disk(
-        self, *nodes: str, full: bool = False, delay: str | None = None, for_s: float | None = None
+        self,
+        *nodes: str,
+        full: bool = False,
+        delay: str | None = None,
+        for_s: float | None = None,
+        hidden: bool = False,
     ) -> Injected:
         """Simulate a full or slow disk on nodes.
 
@@ -627,12 +646,13 @@ class Cluster:
             full: Whether the nodes reject writes for lack of space.
             delay: The latency to add to each commit instead, such as `"200ms"`.
             for_s: Seconds after which the fault heals automatically.
+            hidden: Whether to show only the fault's symptoms (see `kvctl help game-day`).
 
         Raises:
             `InvalidRequestError`: An argument is invalid, or the engine is Cassandra.
         """
         delay_ms = 0 if delay is None else parse_milliseconds(delay, option="delay")
-        effect = disk_effect(full=bool(full), delay_ms=delay_ms, for_s=for_s)
+        effect = disk_effect(full=bool(full), delay_ms=delay_ms, for_s=for_s, hidden=bool(hidden))
         return self._inject(LinkSelector.parse("disk", [nodes]), effect, Capability.HOST_FAULTS)
 
     def _inject(
@@ -643,11 +663,21 @@ class Cluster:
     ) -> Injected:
         with self._open() as engine:
             engine.require(needs)
+            if options.hidden:
+                engine.require(Capability.HIDDEN_FAULTS)
             return engine.inject_fault(links, options)
 
-    def faults(self) -> tuple[LinkFault, ...]:
-        """Return the active faults, oldest first, with hits summed over all nodes."""
+    def faults(self, *, reveal: bool = False) -> tuple[LinkFault, ...]:
+        """Return the active faults, oldest first, with hits summed over all nodes.
+
+        A hidden fault has the kind `hidden`, and no links, nodes, effects or hits.
+
+        Args:
+            reveal: Whether to make the hidden faults visible first, without healing them.
+        """
         with self._open() as engine:
+            if reveal:
+                engine.reveal_faults()
             return engine.faults()
 
     def heal(self, fault_id: str = "") -> Healed:

@@ -380,6 +380,9 @@ class BuiltinEngine(Engine):
     def faults(self) -> tuple[LinkFault, ...]:
         return self._network().faults()
 
+    def reveal_faults(self) -> None:
+        self._network().reveal()
+
     def heal(self, fault_id: str = "") -> Healed:
         return self._network().heal(fault_id)
 

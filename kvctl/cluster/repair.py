@@ -203,11 +203,12 @@ def _diagnose_hints(
         involved = holders.union(*(target_nodes(queue, nodes.dcs) for queue in queues))
         snapshots = nodes.status(involved.intersection(nodes.names).difference(silent))
         reports = nodes.broadcast(FAULTS, holders.intersection(snapshots)).values()
-        faults = [fault for report in reports for fault in report.faults if fault.cuts]
-        cut = {link for fault in faults for link in fault.node_links}
+        cuts = [fault for report in reports for fault in report.including_hidden if fault.cuts]
+        cut = {link for fault in cuts for link in fault.node_links}
         diagnoser = HintDiagnoser(snapshots, nodes.dcs, cut)
-        queues = [diagnoser.diagnose(queue) for queue in queues]
-        can_drain = not all(map(diagnoser.is_stuck, queues))
+        can_drain = not all(diagnoser.is_stuck(diagnoser.diagnose(queue)) for queue in queues)
+        visibly_cut = {link for fault in cuts for link in fault.redacted().node_links}
+        queues = [diagnoser._replace(cut=visibly_cut).diagnose(queue) for queue in queues]
     document = HintsDocument(
         total=sum(queue.count for queue in queues),
         queues=tuple(queues),

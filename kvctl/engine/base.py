@@ -283,8 +283,12 @@ class Engine(ABC):
         raise self._missing(Capability.NETWORK_FAULTS)
 
     def faults(self) -> tuple[LinkFault, ...]:
-        """Return the active faults, oldest first."""
+        """Return the active faults, oldest first. Hidden ones are redacted."""
         raise self._missing(Capability.NETWORK_FAULTS)
+
+    def reveal_faults(self) -> None:
+        """Make the hidden faults visible, without healing them."""
+        raise self._missing(Capability.HIDDEN_FAULTS)
 
     def heal(self, fault_id: str = "") -> Healed:
         """Remove one fault, or all faults by default."""

@@ -72,6 +72,8 @@ class Capability(Enum):
     LINK_DELAY = "delaying messages"
     MESSAGE_FAULTS = "faults on individual messages"
     HOST_FAULTS = "clock and disk faults"
+    HIDDEN_FAULTS = "hidden faults"
+    """`FaultOptions.hidden` and `reveal_faults`."""
 
     HINTS = "hint inspection"
     """`hints`."""

@@ -31,6 +31,7 @@ class FaultOptions(NamedTuple):
     skew_ms: int = 0
     disk_delay_ms: int = 0
     disk_full: bool = False
+    hidden: bool = False
 
     def normalized(self) -> FaultOptions:
         """Return the options with their implied effect filled in.
@@ -57,7 +58,9 @@ def require_supported(
             raise UnsupportedError(f"{engine} does not support `{name}` in this fault", hint=hint)
 
 
-def disk_effect(*, full: bool, delay_ms: int, for_s: float | None = None) -> FaultOptions:
+def disk_effect(
+    *, full: bool, delay_ms: int, for_s: float | None = None, hidden: bool = False
+) -> FaultOptions:
     """Return the effect of a disk fault. Raises `InvalidRequestError` unless it has exactly one."""
     if full == bool(delay_ms):
         raise InvalidRequestError(
@@ -66,7 +69,7 @@ def disk_effect(*, full: bool, delay_ms: int, for_s: float | None = None) -> Fau
             else "no effect specified for the disk",
             hint="use either --full or --delay DURATION",
         )
-    return FaultOptions(disk_full=full, disk_delay_ms=delay_ms, for_s=for_s)
+    return FaultOptions(disk_full=full, disk_delay_ms=delay_ms, for_s=for_s, hidden=hidden)
 
 
 def new_fault(
@@ -80,9 +83,12 @@ def new_fault(
     if options.first and options.loss == 1 and any(CLIENT in link for link in links):
         options = options._replace(drop=True, loss=0.0)  # A stream has no random loss.
     effect = options._asdict() | {"nodes": nodes}
-    effect |= {name: effect[name] or UNSET for name in ("reset", "nodes", *HOST_EFFECTS)}
+    effect |= {name: effect[name] or UNSET for name in ("reset", "hidden", "nodes", *HOST_EFFECTS)}
     for_s = effect.pop("for_s")
-    expires_ms = None if for_s is None else time.time_ns() // 1_000_000 + round(for_s * 1000)
+    now_ms = time.time_ns() // 1_000_000
+    expires_ms = None if for_s is None else now_ms + round(for_s * 1000)
+    if options.hidden:
+        effect["injected_ms"] = now_ms
     fault = LinkFault(id=fault_id, kind=kind, links=links, expires_ms=expires_ms, **effect)
     fault.validate()
     return fault

@@ -7,7 +7,8 @@ An action on several nodes has one event for each, all with the same time. `sche
 the action ended a fault that was injected with `--for`.
 
 kvctl also records a `fault_lifted` event for a fault that it removes from the file of a node that
-is not running, unless a running node reports the end of that fault.
+is not running, unless a running node reports the end of that fault. Likewise, it records the
+`fault_set` event of a hidden fault that it reveals in, or removes from, the file of such a node.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from __future__ import annotations
 from enum import Enum
 
 from kvctl_node.protocol.events import NodeEvent
-from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.protocol.link_fault import LinkFault, fault_set_fields
 
 OPERATOR = "(operator)"
 """The `node` of these events. It is not a valid node name."""
@@ -48,6 +49,12 @@ class OperatorAction(Enum):
 OPERATOR_KINDS = {action.value: action for action in OperatorAction}
 
 
+def revealed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> NodeEvent:
+    """Return the event that describes a fault in the file of `member` that was hidden until now."""
+    fields = {"member": member, **fault_set_fields(fault)}
+    return NodeEvent(at_ms, OPERATOR, 0, seq, "fault_set", fields)
+
+
 def healed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> NodeEvent:
     """Return the event that records the removal of a fault from the file of `member`."""
     has_expired = fault.expires_ms is not None and fault.expires_ms <= at_ms
@@ -59,3 +66,9 @@ def healed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> Node
         "by": "expired" if has_expired else "command",
     }
     return NodeEvent(at_ms, OPERATOR, 0, seq, "fault_lifted", fields)
+
+
+def injection_time_ms(event: NodeEvent) -> int:
+    """Return when the fault of a `fault_set` event began. A hidden fault is reported later."""
+    injected_ms = event.fields.get("injected_ms")
+    return injected_ms if isinstance(injected_ms, int) else event.at_ms

@@ -13,7 +13,7 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from kvctl.engine.operator_events import OperatorAction, healed_event
+from kvctl.engine.operator_events import OperatorAction, healed_event, revealed_event
 from kvctl.errors import HomeError
 from kvctl.processes.log_tail import LogTail
 from kvctl_node.protocol.events import NodeEvent, read_event
@@ -33,6 +33,11 @@ def append_action(
 def append_healed(path: Path, healed: Sequence[tuple[str, LinkFault]], *, at_ms: int) -> None:
     """Append an event for each node and the fault that it no longer has. Raises `OSError`."""
     _append(path, [partial(healed_event, name, fault, at_ms=at_ms) for name, fault in healed])
+
+
+def append_revealed(path: Path, revealed: Sequence[tuple[str, LinkFault]], *, at_ms: int) -> None:
+    """Append an event for each node and its fault that is no longer hidden. Raises `OSError`."""
+    _append(path, [partial(revealed_event, name, fault, at_ms=at_ms) for name, fault in revealed])
 
 
 def _append(path: Path, builders: Sequence[Callable[..., NodeEvent]]) -> None:

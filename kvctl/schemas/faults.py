@@ -19,7 +19,7 @@ class InjectedDocument(LinkFault, frozen=True, kw_only=True):
     """The fault injected by `kvctl partition`, `isolate`, `link`, `clock` or `disk`."""
 
     told: tuple[str, ...]
-    """Nodes that have applied the fault."""
+    """Nodes that have applied the fault. Empty for a hidden fault, as is `later`."""
     later: tuple[str, ...]
     """Nodes that did not respond. They apply the fault when they start or resume."""
 

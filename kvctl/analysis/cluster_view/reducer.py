@@ -47,7 +47,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     StateChange,
 )
 from kvctl.analysis.timeline.failure_periods import Span
-from kvctl.engine.operator_events import OPERATOR
+from kvctl.engine.operator_events import OPERATOR, injection_time_ms
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow, is_notable
@@ -416,9 +416,9 @@ def _apply_fault_event(onsets: Mapping[str, Onset], event: NodeEvent) -> Mapping
         return {id_: onset for id_, onset in onsets.items() if id_ != fault_id}
     if event.kind != "fault_set":
         return onsets
-    known = onsets.get(fault_id)
-    is_earliest = known is None or event.at_ms < known.at_ms
-    return {**onsets, fault_id: Onset(event.at_ms)} if is_earliest else onsets
+    known, at_ms = onsets.get(fault_id), injection_time_ms(event)
+    is_earliest = known is None or at_ms < known.at_ms
+    return {**onsets, fault_id: Onset(at_ms)} if is_earliest else onsets
 
 
 def _merge_operations(

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.analysis.event_format import format_members
-from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.engine.operator_events import OPERATOR_KINDS, injection_time_ms
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.events import NodeEvent
@@ -80,7 +80,7 @@ def find_actions(events: Iterable[NodeEvent]) -> list[Action]:
     actions = [Action(at_ms, list(group)) for (at_ms, _), group in by_command]
     faults = {fault_id: _read_fault(group) for fault_id, group in starts.items()}
     for fault_id, group in starts.items():
-        actions.append(Action(group[0].at_ms, group, faults[fault_id]))
+        actions.append(Action(min(map(injection_time_ms, group)), group, faults[fault_id]))
     for fault_id, group in ends.items():
         fault = faults.get(fault_id)
         actions.append(Action(_end_ms(group[0], fault), group, fault))
@@ -106,7 +106,9 @@ def _read_fault(reports: Sequence[NodeEvent]) -> LinkFault | None:
         by_node = msgspec.convert([event.fields.get("links") for event in reports], list[list[str]])
         known["links"] = [link.split(">") for link in sorted(set[str]().union(*by_node))]
         if not known["links"]:
-            known["nodes"] = sorted({event.node for event in reports})
+            known["nodes"] = sorted(
+                {str(event.fields.get("member", event.node)) for event in reports}
+            )
         return msgspec.convert(known, LinkFault)
     except msgspec.ValidationError:
         return None

@@ -52,12 +52,18 @@ DryRun = Annotated[
     "Show what each side of the partition could read and write, without cutting any links.",
     Capability.EXPLAIN,
 ]
+Hidden = Annotated[
+    bool,
+    "Show only the fault's symptoms, until it ends or `kvctl faults --reveal` reveals it. See "
+    "`kvctl help game-day`.",
+    Capability.HIDDEN_FAULTS,
+]
 FAULT_COLUMNS: Columns = {
     "ID": "id",
     "KIND": "kind",
     "LINKS": format_links,
     "EFFECT": format_effect,
-    ">HITS": "hits",
+    ">HITS": lambda fault: None if fault.hidden else fault.hits,
     "ENDS": format_expiry,
 }
 
@@ -68,6 +74,7 @@ def partition(
     groups: Annotated[list[str], "NODE,...", "Groups of nodes to separate.", known_nodes],
     *,
     for_: For = None,
+    hidden: Hidden = False,
     dry_run: DryRun = False,
 ) -> None:
     """Partition the network between groups of nodes.
@@ -91,7 +98,9 @@ def partition(
         show_dry_run(run, links)
         return
     selector = LinkSelector.parse("partition", groups)
-    _show_injected(run, run.engine.inject_fault(selector, FaultOptions(drop=True, for_s=for_)))
+    _inject(run, selector, FaultOptions(drop=True, for_s=for_, hidden=hidden))
+    if hidden:
+        return
     if bridges:
         run.out.note(
             f"{summarize_list(bridges)} can still reach all groups (not listed in any group)"
@@ -107,6 +116,7 @@ def isolate(
     inward: Annotated[bool, "--in", "Drop only messages sent to the node."] = False,
     outward: Annotated[bool, "--out", "Drop only messages sent by the node."] = False,
     for_: For = None,
+    hidden: Hidden = False,
     dry_run: DryRun = False,
 ) -> None:
     """Disconnect a node from its peers, in one or both directions.
@@ -125,8 +135,9 @@ def isolate(
         config = run.engine.config
         show_dry_run(run, selector.resolve(config.names, node_groups(config)))
         return
-    _show_injected(run, run.engine.inject_fault(selector, FaultOptions(drop=True, for_s=for_)))
-    _note_detection_delay(run)
+    _inject(run, selector, FaultOptions(drop=True, for_s=for_, hidden=hidden))
+    if not hidden:
+        _note_detection_delay(run)
 
 
 def _note_detection_delay(run: Invocation) -> None:
@@ -203,6 +214,7 @@ def link(
     *,
     effect: EffectOptions,
     for_: For = None,
+    hidden: Hidden = False,
 ) -> None:
     """Delay, drop or duplicate messages on individual network links.
 
@@ -225,7 +237,7 @@ def link(
       kvctl link 'client<>*' --reset                   reset client connections
     """
     selector = LinkSelector.parse("link", [links])
-    _show_injected(run, run.engine.inject_fault(selector, effect.to_fault_options(for_)))
+    _inject(run, selector, effect.to_fault_options(for_)._replace(hidden=hidden))
 
 
 @command("clock", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
@@ -235,6 +247,7 @@ def clock(
     *,
     skew_ms: Annotated[Offset, "--skew", "Offset to add to the clock, such as 1h or -30s."],
     for_: For = None,
+    hidden: Hidden = False,
 ) -> None:
     """Set the wall clock of nodes ahead or back.
 
@@ -246,8 +259,8 @@ def clock(
       kvctl clock n1 --skew 1h                 set n1 one hour ahead
       kvctl clock n1 n2 --skew -30s --for 1m   set two clocks back for a minute
     """
-    effect = FaultOptions(skew_ms=skew_ms, for_s=for_)
-    _show_injected(run, run.engine.inject_fault(LinkSelector.parse("clock", [nodes]), effect))
+    effect = FaultOptions(skew_ms=skew_ms, for_s=for_, hidden=hidden)
+    _inject(run, LinkSelector.parse("clock", [nodes]), effect)
 
 
 @command("disk", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
@@ -260,6 +273,7 @@ def disk(
         Milliseconds, "--delay", "Latency to add to each commit, up to 10s."
     ] = NO_DELAY,
     for_: For = None,
+    hidden: Hidden = False,
 ) -> None:
     """Simulate a full or slow disk on nodes.
 
@@ -270,17 +284,21 @@ def disk(
       kvctl disk n1 --full
       kvctl disk n2 n3 --delay 200ms --for 1m
     """
-    effect = disk_effect(full=full, delay_ms=delay_ms, for_s=for_)
-    _show_injected(run, run.engine.inject_fault(LinkSelector.parse("disk", [nodes]), effect))
+    effect = disk_effect(full=full, delay_ms=delay_ms, for_s=for_, hidden=hidden)
+    _inject(run, LinkSelector.parse("disk", [nodes]), effect)
 
 
-def _show_injected(run: Invocation, injected: Injected) -> None:
+def _inject(run: Invocation, selector: LinkSelector, options: FaultOptions) -> None:
+    """Inject a fault and print it, or only its ID if it is hidden."""
+    injected = run.engine.inject_fault(selector, options)
+    if options.hidden:
+        injected = Injected(injected.fault.redacted(), told=(), later=())
     fault = injected.fault
     document = InjectedDocument(
         **msgspec.structs.asdict(fault), told=injected.told, later=injected.later
     )
     columns = {title: column for title, column in FAULT_COLUMNS.items() if title != ">HITS"}
-    if not run.out.has_reader:
+    if fault.hidden or not run.out.has_reader:
         columns = {"ID": "id"}
     run.out.action_result(document, Table.from_items([fault], columns))
     if injected.later:
@@ -291,16 +309,26 @@ def _show_injected(run: Invocation, injected: Injected) -> None:
 
 
 @command("faults", needs=Capability.NETWORK_FAULTS)
-def faults(run: Invocation) -> None:
+def faults(
+    run: Invocation,
+    *,
+    reveal: Annotated[
+        bool, "Make the hidden faults visible, without healing them.", Capability.HIDDEN_FAULTS
+    ] = False,
+) -> None:
     """List active faults and how many messages each affected.
 
     Queries the running nodes. For a node that is not running, the faults are read from its data
-    directory. For a clock or disk fault, the LINKS column lists the nodes.
+    directory. For a clock or disk fault, the LINKS column lists the nodes. A fault that was
+    injected with --hidden is listed without its kind, links, effect or hits.
 
     Examples:
       kvctl faults
+      kvctl faults --reveal
       kvctl faults -o json | jq '.faults[].hits'
     """
+    if reveal:
+        run.engine.reveal_faults()
     active = run.engine.faults()
     run.out.result(FaultsDocument(active), Table.from_items(active, FAULT_COLUMNS), active)
     if not active:

@@ -204,7 +204,7 @@ def explain_suspicion_causes(
     members: Sequence[str],
     viewers: Sequence[str],
     status: ClusterStatus,
-    faults: Iterable[LinkFault],
+    faults: Sequence[LinkFault],
 ) -> Iterator[str]:
     """Yield the reasons why `viewers` suspect `members`: process states and injected faults.
 
@@ -225,7 +225,9 @@ def explain_suspicion_causes(
             f"({format_effect(fault)}: {format_links(fault)}); run `kvctl heal {fault.id}` to "
             "remove it."
         )
-    if not relevant:
+    if hidden := [fault.id for fault in faults if fault.hidden]:
+        yield f"A hidden fault may or may not affect these links ({', '.join(hidden)})."
+    elif not relevant:
         verb, pronoun = ("responds", "it") if len(running) == 1 else ("respond", "they")
         yield (
             f"{join_with_and(running)} {verb} to kvctl and no injected fault affects these "

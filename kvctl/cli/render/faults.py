@@ -16,11 +16,13 @@ def format_expiry(fault: LinkFault) -> str:
     return f"in {format_duration(max(0.0, fault.expires_ms / 1000 - time.time()))}"
 
 
+def _describe(fault: LinkFault) -> str:
+    return "hidden" if fault.hidden else f"{format_effect(fault)}: {format_links(fault)}"
+
+
 def active_faults_note(faults: Iterable[LinkFault]) -> str:
     """List the active faults and the command that removes them."""
-    descriptions = [
-        f"{fault.id} ({format_effect(fault)}: {format_links(fault)})" for fault in faults
-    ]
+    descriptions = [f"{fault.id} ({_describe(fault)})" for fault in faults]
     is_plural = len(descriptions) > 1
     return (
         f"active {'faults' if is_plural else 'fault'}: {', '.join(descriptions)}; "

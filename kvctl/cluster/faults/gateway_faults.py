@@ -2,6 +2,8 @@
 
 A connection to a gateway belongs to no particular node. A fault therefore applies to it only in a
 direction in which the fault covers every node, as `client>*` and `*>client` do.
+
+A gateway displays no faults, so it is not told that one is hidden, and may run any release.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ class GatewayFaults:
         if not links:
             return ()
         active = read_plan(self._directory).active_faults()
-        return self._publish([*active, replace(fault, links=tuple(links))])
+        return self._publish([*active, replace(fault.revealed(), links=tuple(links))])
 
     def remove(self, fault_id: str) -> tuple[list[LinkFault], tuple[str, ...]]:
         """Remove one fault, or all if the ID is empty, and also return the removed faults."""

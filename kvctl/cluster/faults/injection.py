@@ -11,18 +11,28 @@ therefore removes every fault, regardless of who injected it, and does not depen
 The list of active faults comes from the nodes, or from the file of a node that does not respond.
 The registry records only the IDs used so far and each fault's original selectors. `@b` also matches
 nodes that join data center b later, and they receive the fault before they start.
+
+The public methods of `Network` list hidden faults only in redacted form.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from kvctl.cluster.faults.clock_recovery import wait_for_clocks
+from kvctl.cluster.faults.fault_files import (
+    heal_in_file,
+    merge_unexpired,
+    node_directories,
+    read_faults,
+    stored_faults,
+    write_faults,
+)
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
 from kvctl.cluster.faults.link_recovery import disconnected_nodes, recovering_links, wait_for_links
 from kvctl.cluster.monitoring.admin_client import (
@@ -39,13 +49,13 @@ from kvctl.engine.caller import Caller
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
-from kvctl.errors import ClusterNotFoundError, HomeError, WaitTimeoutError
-from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
+from kvctl.errors import ClusterNotFoundError, WaitTimeoutError
+from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import running_nodes
-from kvctl.processes.operator_log import append_healed
+from kvctl.processes.operator_log import append_healed, append_revealed
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import majority
-from kvctl_node.config.node_layout import EVENT_FILE, FAULTS_FILE, NODES_FOLDER
+from kvctl_node.config.node_layout import EVENT_FILE, FAULTS_FILE
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import (
@@ -62,13 +72,10 @@ from kvctl_node.protocol.link_fault import (
     Link,
     LinkFault,
     commit_delay_s,
-    decode_faults,
-    encode_faults,
     merge_fault_reports,
     parse_fault_number,
 )
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
-from kvctl_node.storage.disk import durable_file
 
 _CLOCK_ROUNDS_MIN = 10
 """The gossip rounds that `heal` waits for the cluster time. Large clusters get one per node."""
@@ -147,16 +154,27 @@ class Network:
     def faults(self) -> tuple[LinkFault, ...]:
         """Return the active faults, oldest first, with links and hits merged over all nodes.
 
-        This method takes no lock.
+        Hidden faults are redacted. This method takes no lock.
         """
-        return self._active_faults(self._directory.load())
+        return tuple(fault.redacted() for fault in self._active_faults(self._directory.load()))
 
     def persisted_faults(self, *nodes: str) -> tuple[LinkFault, ...]:
         """Return the active faults from the files of nodes (default: all), without querying them.
 
-        The hit counts may be stale.
+        Hidden faults are redacted, and the hit counts may be stale.
         """
-        return _merge_unexpired(self._faults_on_disk(nodes or _node_directories(self._directory)))
+        return tuple(fault.redacted() for fault in self._stored_faults(*nodes))
+
+    def _stored_faults(self, *nodes: str) -> tuple[LinkFault, ...]:
+        return stored_faults(self._directory, nodes or node_directories(self._directory))
+
+    def reveal(self) -> None:
+        """Make the hidden faults visible, without healing them."""
+        with self._lock() as config:
+            for fault in self._active_faults(config):
+                if fault.hidden:
+                    silent = self._distribute(config, replace(fault.revealed(), hits=0)).later
+                    self._log(append_revealed, [(name, fault.at(name)) for name in silent])
 
     def heal(self, fault_id: str = "") -> Healed:
         """Heal one fault, or all faults, immediately on every responsive or stopped node.
@@ -194,22 +212,20 @@ class Network:
             return recovering_links(
                 nodes,
                 [name for name in self._running(config) if name not in ignoring],
-                self.persisted_faults(),
+                self._stored_faults(),
                 probe_timeout_ms=config.timing.link_dead_after_ms,
             )
 
         if not awaited():  # A cluster that has never started has no keys to connect with.
             return
         with AdminClient(self._directory, config) as admin:
-            missing = wait_for_links(
-                admin, awaited, self.persisted_faults, timeout_s=_LINK_TIMEOUT_S
-            )
+            missing = wait_for_links(admin, awaited, self._stored_faults, timeout_s=_LINK_TIMEOUT_S)
             if missing:
                 self._caller.warn(f"stopped waiting after {_LINK_TIMEOUT_S:g}s: {missing}")
 
     def _wait_if_clock_healed(self, config: ClusterConfig, healed: Healed) -> None:
         """Wait for the cluster time, unless another fault or an outage may keep it wrong."""
-        if not any(fault.skew_ms for fault in healed) or self.persisted_faults():
+        if not any(fault.skew_ms for fault in healed) or self._stored_faults():
             return
         running = running_nodes(locate_processes(self._directory, self._run, config.names))
         if len(running) >= majority(len(config.names)):
@@ -265,7 +281,9 @@ class Network:
         number = 1 + max([self._run.faults_made, *numbers])
         fault = new_fault(options, f"f{number}", selector.kind, links, hosts)
         affected = filter(fault.touches, config.names)
-        if hosts:
+        if fault.hidden:
+            self._require_release("0.20.0", affected, "a hidden fault")
+        elif hosts:
             self._require_release("0.6.0", affected, f"a {fault.kind} fault")
         elif fault.has_shared_count:
             self._require_release("0.6.0", affected, "a fault with --first on a client link")
@@ -298,21 +316,19 @@ class Network:
         unresponsive = tuple(name for name in arguments if name not in responses)
         for name in unresponsive:
             path = self._faults_path(name)
-            stored = _read_faults(path)
+            stored = read_faults(path)
             others = [existing for existing in stored if existing.id != fault.id]
             hits = sum(existing.hits for existing in stored if existing.id == fault.id)
-            _write_faults(path, [*others, replace(arguments[name], hits=hits)])
+            write_faults(path, [*others, replace(arguments[name], hits=hits)])
         applied = tuple(name for name in arguments if name in responses)
         return Injected(fault, applied, unresponsive, self._heal_if_active)
 
     def _active_faults(self, config: ClusterConfig) -> tuple[LinkFault, ...]:
         responses = self._query(config, FAULTS, dict.fromkeys(config.names, NoArguments()))
-        found = [fault for response in responses.values() for fault in response.faults]
-        unresponsive = [
-            name for name in _node_directories(self._directory) if name not in responses
-        ]
-        found += self._faults_on_disk(unresponsive)
-        return self._counts.with_hits(_merge_unexpired([*found, *self._gateways.faults()]))
+        found = [fault for response in responses.values() for fault in response.including_hidden]
+        unresponsive = [name for name in node_directories(self._directory) if name not in responses]
+        found += stored_faults(self._directory, unresponsive)
+        return self._counts.with_hits(merge_unexpired([*found, *self._gateways.faults()]))
 
     def _heal(self, config: ClusterConfig, fault_id: str) -> Healed:
         responses = self._query(
@@ -321,13 +337,14 @@ class Network:
         healed = [fault for response in responses.values() for fault in response.lifted]
         in_files = [
             (name, fault)
-            for name in _node_directories(self._directory)
+            for name in node_directories(self._directory)
             if name not in responses
-            for fault in _heal_in_file(self._faults_path(name), fault_id)
+            for fault in heal_in_file(self._faults_path(name), fault_id)
         ]
         reported = {fault.id for fault in healed}
-        self._log_healed([(name, fault) for name, fault in in_files if fault.id not in reported])
-        healed += [fault for _, fault in in_files]
+        self._log(append_revealed, [(name, fault) for name, fault in in_files if fault.hidden])
+        self._log(append_healed, [entry for entry in in_files if entry[1].id not in reported])
+        healed += [fault.revealed() for _, fault in in_files]
         at_gateways, silent_gateways = self._gateways.remove(fault_id)
         self._registry.update(self._directory.name, lambda run: _without_fault(run, fault_id))
         unresponsive = [name for name in config.names if name not in responses]
@@ -336,25 +353,25 @@ class Network:
             (*locate_processes(self._directory, self._run, unresponsive), *silent_gateways),
         )
 
-    def _log_healed(self, healed: Sequence[tuple[str, LinkFault]]) -> None:
-        """Record the end of faults for nodes that cannot, or warn the caller if that fails.
+    def _log(self, append: Callable[..., None], changed: Sequence[tuple[str, LinkFault]]) -> None:
+        """Record a change of faults for nodes that cannot, or warn the caller if that fails.
 
         A node that has never run has not reported the start of the fault either.
         """
         directory = self._directory
-        healed = [
+        changed = [
             (name, fault)
-            for name, fault in healed
+            for name, fault in changed
             if not is_missing(directory.node(name) / EVENT_FILE)
         ]
-        if not healed:
+        if not changed:
             return
         try:
-            append_healed(directory.operator_log_path, healed, at_ms=_now_ms())
+            append(directory.operator_log_path, changed, at_ms=_now_ms())
         except OSError as error:
             self._caller.warn(
                 f"cannot write {directory.operator_log_path}: {error.strerror}; `kvctl events` "
-                "will not show this heal"
+                "will not show this change"
             )
 
     def _check_known(self, config: ClusterConfig, fault_id: str) -> None:
@@ -379,7 +396,7 @@ class Network:
             return {}
         # A slow disk stalls its node in each turn: the current one, the one that authenticates the
         # connection, and the one that handles the command.
-        stall_s = 3 * max(commit_delay_s(self.persisted_faults(name)) for name in running)
+        stall_s = 3 * max(commit_delay_s(self._stored_faults(name)) for name in running)
         with AdminClient(self._directory, config, timeout_s=RESPONSE_TIMEOUT_S + stall_s) as nodes:
             return nodes.query({name: arguments[name] for name in running}, command)
 
@@ -389,23 +406,12 @@ class Network:
         running = {*running_nodes(visible), *nodes_elsewhere(self._directory, visible)}
         return [name for name in config.names if name in running]
 
-    def _faults_on_disk(self, names: Sequence[str]) -> list[LinkFault]:
-        return [fault for name in names for fault in _read_faults(self._faults_path(name))]
-
     def _faults_path(self, name: str) -> Path:
         return self._directory.node(name) / FAULTS_FILE
 
     # Names from earlier releases
     cover = extend_faults
     remembered = persisted_faults
-
-
-def _merge_unexpired(found: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
-    """Merge the faults reported by several nodes, and drop the expired ones."""
-    now_ms = _now_ms()
-    return merge_fault_reports(
-        fault for fault in found if fault.expires_ms is None or fault.expires_ms > now_ms
-    )
 
 
 def _without_fault(run: ClusterRun, fault_id: str) -> ClusterRun:
@@ -416,50 +422,6 @@ def _without_fault(run: ClusterRun, fault_id: str) -> ClusterRun:
         if fault_id and other_id != fault_id
     }
     return replace(run, faults=remaining)
-
-
-# ------------------------------------------------------------------ fault files
-
-
-def _node_directories(directory: ClusterDirectory) -> list[str]:
-    """Return the name of every node directory, including those of unconfigured nodes."""
-    folder = directory.path / NODES_FOLDER
-    try:
-        return sorted(path.name for path in folder.iterdir() if path.is_dir())
-    except FileNotFoundError:
-        return []
-    except OSError as error:
-        raise HomeError(f"cannot read {folder}: {error.strerror}") from error
-
-
-def _read_faults(path: Path) -> tuple[LinkFault, ...]:
-    """Return the faults in a file. Like the node, treat a missing or corrupt file as empty."""
-    try:
-        return decode_faults(path.read_bytes())
-    except (FileNotFoundError, InvalidRequestError):
-        return ()
-    except OSError as error:
-        raise HomeError(f"cannot read {path}: {error.strerror}") from error
-
-
-def _heal_in_file(path: Path, fault_id: str) -> list[LinkFault]:
-    """Remove one fault, or all faults, from a node's file, and return the removed ones."""
-    stored = _read_faults(path)
-    healed = [fault for fault in stored if fault_id in ("", fault.id)]
-    if healed:
-        _write_faults(path, [fault for fault in stored if fault not in healed])
-    return healed
-
-
-def _write_faults(path: Path, faults: list[LinkFault]) -> None:
-    if faults:
-        make_private_directory(path.parent)
-        write_private_file(path, encode_faults(faults))
-        return
-    try:
-        durable_file.remove_file(path)
-    except OSError as error:
-        raise HomeError(f"cannot remove {path}: {error.strerror}") from error
 
 
 def _now_ms() -> int:

@@ -49,7 +49,7 @@ def _parse(name: str, field: str, value: object) -> object:
     if name in ("delay", "jitter"):
         # A number is rejected as on the command line, because its unit would be a guess.
         return parse_milliseconds(str(value), option=name)
-    if field in ("drop", "reset"):
+    if field in ("drop", "reset", "hidden"):
         return bool(value)
     if isinstance(value, str) and field in ("loss", "duplicate"):
         return parse_percentage(value, option=name)

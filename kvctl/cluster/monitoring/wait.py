@@ -17,12 +17,12 @@ for as long as the timeout allows.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import combinations
 
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll_interval_s
+from kvctl.cluster.monitoring.admin_connections import Snapshots, poll_interval_s
 from kvctl.cluster.processes.readiness import can_reach
 from kvctl.cluster.slow_motion import timeout_clause
 from kvctl.engine.caller import ignore_progress
@@ -43,6 +43,7 @@ from kvctl_node.protocol.admin_messages import (
     ChangesAnswer,
     RootsAnswer,
 )
+from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
 _LEFT = "left the cluster without being stopped"
@@ -199,19 +200,26 @@ def check_noticed(nodes: AdminClient) -> str:
     snapshots = nodes.connections.query_status(tuple(faults), timeout_s=_REQUEST_TIMEOUT_S)
     if not snapshots:
         return "no nodes are responding"
-    cut = {
-        link
-        for response in faults.values()
-        for fault in response.faults
-        if fault.cuts
-        for link in fault.links
-    }
+    visible = [fault for response in faults.values() for fault in response.faults]
+    hidden = [fault for response in faults.values() for fault in response.hidden]
+    if link := _undetected_link(nodes.names, snapshots, visible):
+        return f"{link[0]} has not detected that {link[1]} is unreachable"
+    if _undetected_link(nodes.names, snapshots, hidden):
+        return "a node has not detected a hidden fault"
+    return ""
+
+
+def _undetected_link(
+    names: Sequence[str], snapshots: Snapshots, faults: Iterable[LinkFault]
+) -> Link | None:
+    """Return a node and a peer that it still uses, although the peer is silent or cut off."""
+    cut = {link for fault in faults if fault.cuts for link in fault.links}
     for name, snapshot in snapshots.items():
-        for other in nodes.names:
+        for other in names:
             is_unreachable = other not in snapshots or (name, other) in cut or (other, name) in cut
             if is_unreachable and other != name and can_reach(snapshot, other):
-                return f"{name} has not detected that {other} is unreachable"
-    return ""
+                return name, other
+    return None
 
 
 def check_converged(nodes: AdminClient) -> str:

@@ -13,6 +13,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
+from msgspec.structs import replace
+
+from kvctl.cluster.faults.fault_files import stored_faults
 from kvctl.cluster.membership.restore_votes import stranded_nodes
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots, poll_interval_s
@@ -128,8 +131,9 @@ def wait_until_ready(
                 # Their removal may have completed since the snapshots were taken.
                 snapshots = nodes.connections.query_status(tuple(snapshots), timeout_s=round_s)
             stranded = [name for name in stranded if name not in blocked]
-            missing = check_readiness(awaited_names, processes, snapshots, stranded + blocked)
-            missing = missing or check_read_quorums(config, snapshots)
+            with_cuts = _with_hidden_cuts(directory, snapshots)
+            missing = check_readiness(awaited_names, processes, with_cuts, stranded + blocked)
+            missing = missing or check_read_quorums(config, with_cuts)
             if not missing:
                 if stranded:
                     warn(_stranded_warning(stranded, nodes.unresponsive(processes)))
@@ -145,6 +149,18 @@ def wait_until_ready(
         hint="run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
         "to check for injected faults",
     )
+
+
+def _with_hidden_cuts(directory: ClusterDirectory, snapshots: Snapshots) -> Snapshots:
+    """Add the links that hidden faults cut to `cut_peers`, from which the nodes omit them."""
+    completed = dict(snapshots)
+    for name, snapshot in snapshots.items():
+        cuts = [fault for fault in stored_faults(directory, [name]) if fault.hidden and fault.cuts]
+        if ends := {end for fault in cuts for link in fault.node_links for end in link}:
+            cut_peers = tuple(ends.union(snapshot.transport.cut_peers) - {name})
+            transport = replace(snapshot.transport, cut_peers=cut_peers)
+            completed[name] = replace(snapshot, transport=transport)
+    return completed
 
 
 def _has_stale_disk(snapshots: Snapshots) -> bool:

@@ -16,12 +16,11 @@ FAULTS_SHOWN_MAX = 3
 
 def fault_lines(faults: Iterable[LinkFault], label: str) -> list[Text]:
     """Describe the first few faults, one per line, each starting with `label`."""
-    lines = [
-        Text.assemble(
-            (f"{label} {fault.id}", WARN), f" ({format_effect(fault)}): {format_links(fault)}"
-        )
-        for fault in faults
-    ]
+    lines = [Text.assemble((f"{label} {fault.id}", WARN), _details(fault)) for fault in faults]
     if (others := len(lines) - FAULTS_SHOWN_MAX) > 1:
         lines[FAULTS_SHOWN_MAX:] = [Text(f"and {pluralize(others, 'more fault')}", DIM)]
     return lines
+
+
+def _details(fault: LinkFault) -> str:
+    return " (hidden)" if fault.hidden else f" ({format_effect(fault)}): {format_links(fault)}"

@@ -362,7 +362,7 @@ def _with_admin_results(response: NodeResponse, replies: Mapping[int, ClientRepl
         hints=hints.queues if hints else (),
         hints_dropped=hints.dropped if hints else None,
         repair=repair.pairs if repair else (),
-        faults=faults.faults if faults else (),
+        faults=tuple(fault.redacted() for fault in faults.including_hidden) if faults else (),
         operations=traced.operations if traced else (),
         answered=traced.answered if traced else 0,
         changes=changes if changes and changes.pending else None,

@@ -109,7 +109,9 @@ def _warnings(context: RenderContext) -> Iterator[FaultEntry]:
 
 def _describe_fault(context: RenderContext, fault: LinkFault) -> Text:
     groups, names = partition_groups(fault), endpoints(fault)
-    if groups and context.side_names and context.side_names.keys() <= set(names):
+    if fault.hidden:
+        text = Text.assemble(("hidden fault", WARN))
+    elif groups and context.side_names and context.side_names.keys() <= set(names):
         text = Text.assemble(("partition", PARTITIONED), "  ", _format_sides(context, groups))
     else:
         text = Text.assemble((format_effect(fault), WARN), "  ", _summarize_links(context, fault))

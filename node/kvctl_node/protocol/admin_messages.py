@@ -11,6 +11,7 @@ long-running work, and the caller polls for progress.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Any, Final, Generic, NamedTuple, TypeVar
 
 import msgspec
@@ -385,6 +386,19 @@ class FaultsAnswer(msgspec.Struct, frozen=True):
     """The active network faults that involve a node, with that node's hit counts."""
 
     faults: tuple[LinkFault, ...] = ()
+    """The visible faults."""
+    hidden: tuple[LinkFault, ...] = ()
+    """The hidden faults in full, which must be redacted before they are displayed."""
+
+    @classmethod
+    def listing(cls, faults: Sequence[LinkFault]) -> FaultsAnswer:
+        """Return the response that reports `faults`."""
+        visible = tuple(fault for fault in faults if not fault.hidden)
+        return cls(visible, tuple(fault for fault in faults if fault.hidden))
+
+    @property
+    def including_hidden(self) -> tuple[LinkFault, ...]:
+        return (*self.faults, *self.hidden)
 
 
 class LiftedAnswer(msgspec.Struct, frozen=True):

@@ -66,6 +66,8 @@ def describe_action(kind: str, fields: Mapping[str, Any]) -> str | None:
             template = _HOST_FAULTS[kind] + _describe_host_effect(fields)
         elif kind == "rebuild_started" and fields["partitions"] == 0:
             template = "checked for ranges to rebuild ({reason}) and found none"
+        if kind == "fault_set" and "injected_ms" in fields:
+            template += " (hidden until now)"
         return _COUNTED.sub(lambda match: _pluralize(match, fields), template).format_map(values)
     except (LookupError, TypeError):
         return None

@@ -24,6 +24,10 @@ applies both directions, and `first` counts the requests and replies of the enti
 
 A clock or disk fault lists `nodes` instead of links. Skews on one node add up, as do disk delays.
 
+A hidden fault acts like any other, but only its symptoms may be displayed. A node leaves it out of
+its events, its log and its snapshots, and everything that displays faults or predicts their effect
+receives `LinkFault.redacted` instead. Only code that changes faults or waits for them sees more.
+
 The same document is the argument of the `fault_set` admin command and is stored in a node's
 `faults.json`, which both the node and kvctl may write (see
 `kvctl_node.runtime.faults.fault_control`).
@@ -32,6 +36,7 @@ The same document is the argument of the `fault_set` admin command and is stored
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
 import msgspec
 
@@ -80,6 +85,7 @@ COMMIT_DELAY_MAX_MS = 10_000
 Link = tuple[str, str]
 CLIENT = RESERVED_NAME
 """The endpoint that stands for the applications. No node can have this name."""
+REDACTED_KIND = "hidden"
 
 
 class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -87,7 +93,8 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
     id: str
     kind: str
-    """The command that created the fault: `partition`, `isolate`, `link`, `clock` or `disk`."""
+    """The command that created the fault: `partition`, `isolate`, `link`, `clock` or `disk`. It
+    is `hidden` if the fault is listed without its links, nodes, effects and hits."""
     links: tuple[Link, ...]
     """The affected one-way links, as `[sender, receiver]` pairs. Empty if `nodes` is present."""
     drop: bool = False
@@ -123,6 +130,12 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Delay added to each of the nodes' commits, if any."""
     disk_full: bool | msgspec.UnsetType = msgspec.UNSET
     """True if the nodes' disks report no free space. Otherwise the field is absent."""
+    hidden: bool | msgspec.UnsetType = msgspec.UNSET
+    """True if the fault was injected with `--hidden` and has not been revealed. Otherwise the field
+    is absent."""
+    injected_ms: int | msgspec.UnsetType = msgspec.UNSET
+    """Unix time in milliseconds at which the fault was injected. Present only while it is
+    hidden."""
 
     @property
     def cuts(self) -> bool:
@@ -233,6 +246,48 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         own = tuple(link for link in self.links if node in link)
         return msgspec.structs.replace(self, links=own)
 
+    def redacted(self) -> LinkFault:
+        """Return the fault as it may be displayed. A hidden one keeps only its ID and its times."""
+        if not self.hidden:
+            return self
+        return LinkFault(
+            id=self.id,
+            kind=REDACTED_KIND,
+            links=(),
+            expires_ms=self.expires_ms,
+            hidden=True,
+            injected_ms=self.injected_ms,
+        )
+
+    def revealed(self) -> LinkFault:
+        """Return the fault as if it had never been hidden."""
+        return msgspec.structs.replace(self, hidden=msgspec.UNSET, injected_ms=msgspec.UNSET)
+
+
+def fault_set_fields(fault: LinkFault) -> dict[str, Any]:
+    """Return the fields of the `fault_set` event that reports a fault.
+
+    A hidden fault is reported only when it is revealed, so its event also says when it began.
+    """
+    fields = {
+        "fault": fault.id,
+        "fault_kind": fault.kind,
+        "links": [f"{sender}>{receiver}" for sender, receiver in fault.links],
+        "expires_ms": fault.expires_ms,
+        "drop": fault.drop,
+        "loss": fault.loss,
+        "delay_ms": fault.delay_ms,
+        "jitter_ms": fault.jitter_ms,
+        "duplicate": fault.duplicate,
+        "messages": fault.messages,
+        "first": fault.first,
+        "reset": bool(fault.reset),
+        "skew_ms": fault.skew_ms or 0,
+        "disk_delay_ms": fault.disk_delay_ms or 0,
+        "disk_full": bool(fault.disk_full),
+    }
+    return {**fields, "injected_ms": fault.injected_ms} if fault.injected_ms else fields
+
 
 def check_host_limits(skew_ms: int, disk_delay_ms: int) -> None:
     """Raise `InvalidRequestError` if a clock skew or disk delay is out of range."""
@@ -281,9 +336,12 @@ def parse_fault_number(fault_id: str) -> int:
 
 
 def merge_fault_reports(reports: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
-    """Combine per-node fault reports into one fault per ID, sorted by ID."""
+    """Combine per-node fault reports into one fault per ID, sorted by ID.
+
+    While a fault is being revealed, a full report of it takes precedence over the redacted ones.
+    """
     by_id: dict[str, LinkFault] = {}
-    for report in reports:
+    for report in sorted(reports, key=lambda fault: fault.kind == REDACTED_KIND):
         merged = by_id.get(report.id, msgspec.structs.replace(report, links=(), hits=0))
         links = tuple(sorted({*merged.links, *report.links}))
         nodes = tuple(sorted({*(merged.nodes or ()), *(report.nodes or ())})) or msgspec.UNSET

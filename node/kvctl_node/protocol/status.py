@@ -170,7 +170,10 @@ class LinkSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
 
 
 class TransportSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
-    """Statistics for a node's sockets and the injected faults that affect them."""
+    """Statistics for a node's sockets and the injected faults that affect them.
+
+    They omit hidden faults, and the messages that are dropped or delayed on those faults' links.
+    """
 
     peers: TrafficSnapshot = TrafficSnapshot()
     clients: TrafficSnapshot = TrafficSnapshot()

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -38,7 +38,13 @@ from kvctl_node.protocol.admin_messages import (
     LiftRequest,
     NoArguments,
 )
-from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
+from kvctl_node.protocol.link_fault import (
+    FAULTS_MAX,
+    LinkFault,
+    decode_faults,
+    encode_faults,
+    fault_set_fields,
+)
 from kvctl_node.runtime.faults.host_faults import HostFaults
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 from kvctl_node.storage.disk import durable_file
@@ -112,7 +118,7 @@ class FaultControl:
         self._save(faults)
         self._activate(faults, "command")
         self._host.exempt_current_turn(fault.id)
-        return FaultsAnswer((faults[-1],))
+        return FaultsAnswer.listing(faults[-1:])
 
     def on_lift_command(self, arguments: LiftRequest, now: Instant) -> LiftedAnswer:
         """Remove one fault, or all if no ID is given, and return them with their final hit counts.
@@ -135,7 +141,7 @@ class FaultControl:
     def on_list_command(self, arguments: NoArguments, now: Instant) -> FaultsAnswer:
         """Return every active fault with its hit count on this node."""
         self._reload_if_changed()
-        return FaultsAnswer(tuple(self._faults.reports()))
+        return FaultsAnswer.listing(self._faults.reports())
 
     # ------------------------------------------------------------ timers
 
@@ -151,7 +157,8 @@ class FaultControl:
             self._save_if_possible()
         self._expiry_s = now.monotonic_s + (self._next_expiry_ms() - wall_ms) / 1000
         if self._healed_ends:
-            for peer in sorted(self._healed_ends - {self._node, *self._faults.cut_peers()}):
+            still_cut = self._faults.cut_peers(including_hidden=True)
+            for peer in sorted(self._healed_ends - {self._node, *still_cut}):
                 self._on_link_healed(peer, now)
             self._healed_ends.clear()
 
@@ -239,30 +246,25 @@ class FaultControl:
         self._host.activate([each for each in active if _expiry_ms(each.fault) > wall_ms])
         for fault in removed:
             self._healed_ends.update(*fault.node_links)
-            self._record(
-                "fault_lifted", fault=fault.id, fault_kind=fault.kind, hits=fault.hits, by=by
-            )
-        for fault in faults:
-            if fault != previous.get(fault.id):
+        self._record_changes(previous, {fault.id: fault for fault in faults}, by)
+        return tuple(fault.revealed() for fault in removed)
+
+    def _record_changes(
+        self, before: Mapping[str, LinkFault], after: Mapping[str, LinkFault], by: str
+    ) -> None:
+        """Emit an event per change. A hidden fault has none until it is revealed or removed."""
+        for old in before.values():
+            new = after.get(old.id)
+            if old.hidden and not (new and new.hidden):
+                self._record("fault_set", **fault_set_fields(old))
+            if new is None:
                 self._record(
-                    "fault_set",
-                    fault=fault.id,
-                    fault_kind=fault.kind,
-                    links=[f"{sender}>{receiver}" for sender, receiver in fault.links],
-                    expires_ms=fault.expires_ms,
-                    drop=fault.drop,
-                    loss=fault.loss,
-                    delay_ms=fault.delay_ms,
-                    jitter_ms=fault.jitter_ms,
-                    duplicate=fault.duplicate,
-                    messages=fault.messages,
-                    first=fault.first,
-                    reset=bool(fault.reset),
-                    skew_ms=fault.skew_ms or 0,
-                    disk_delay_ms=fault.disk_delay_ms or 0,
-                    disk_full=bool(fault.disk_full),
+                    "fault_lifted", fault=old.id, fault_kind=old.kind, hits=old.hits, by=by
                 )
-        return removed
+        reported = {fault.revealed() for fault in before.values()}
+        for new in after.values():
+            if not new.hidden and new not in reported:
+                self._record("fault_set", **fault_set_fields(new))
 
 
 def _expiry_ms(fault: LinkFault) -> float:

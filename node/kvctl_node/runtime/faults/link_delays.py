@@ -30,6 +30,11 @@ class DelayedFrame(msgspec.Struct, Generic[Peer], frozen=True):
     data: bytes
     messages: int
 
+    @property
+    def cost_bytes(self) -> int:
+        """The frame's share of the queue's size."""
+        return len(self.data) + FRAME_OVERHEAD_BYTES
+
 
 class LinkDelays(Generic[Peer]):
     """The queue of frames that this node is delaying. Times are monotonic seconds."""
@@ -44,12 +49,15 @@ class LinkDelays(Generic[Peer]):
     def __len__(self) -> int:
         return len(self._queue)
 
+    def __iter__(self) -> Iterator[DelayedFrame[Peer]]:
+        """Yield the queued frames, in no particular order."""
+        return (frame for _, _, frame in self._queue)
+
     def hold(self, frame: DelayedFrame[Peer], due_s: float) -> bool:
         """Queue a frame until `due_s`. Return False if it was dropped because the queue is full."""
-        cost_bytes = len(frame.data) + FRAME_OVERHEAD_BYTES
-        if self.bytes + cost_bytes > self._bytes_max:
+        if self.bytes + frame.cost_bytes > self._bytes_max:
             return False
-        self.bytes += cost_bytes
+        self.bytes += frame.cost_bytes
         self._sequence += 1
         heapq.heappush(self._queue, (due_s, self._sequence, frame))
         return True
@@ -62,5 +70,5 @@ class LinkDelays(Generic[Peer]):
         """Remove and yield the frames that are due, earliest first."""
         while self._queue and self._queue[0][0] <= now_s:
             _, _, frame = heapq.heappop(self._queue)
-            self.bytes -= len(frame.data) + FRAME_OVERHEAD_BYTES
+            self.bytes -= frame.cost_bytes
             yield frame

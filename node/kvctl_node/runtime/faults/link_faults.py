@@ -69,6 +69,7 @@ class StreamFaults:
         self._claim = claim
         self.drops = any(active.fault.drop for active in faults)
         """Whether a fault drops all data, or the first N messages."""
+        self.has_hidden = any(active.fault.hidden for active in faults)
         self._rng = rng
         self._resets = [active for active in self._faults if active.fault.reset]
         self._cuts = [active for active in self._faults if active.fault.cuts]
@@ -140,6 +141,8 @@ class LinkFaults:
         self.from_client = self.to_client = StreamFaults((), rng)
         self.affects_clients = False
         """Whether any fault is on a link to or from the clients."""
+        self.hidden_links: frozenset[Link] = frozenset()
+        """The links that have a hidden fault."""
 
     def activate(self, faults: Iterable[LinkFault]) -> Sequence[ActiveFault]:
         """Replace and return the active faults. Each count continues from the `hits` field."""
@@ -154,6 +157,9 @@ class LinkFaults:
         self.from_client = self._stream_faults((CLIENT, self._node))
         self.to_client = self._stream_faults((self._node, CLIENT))
         self.affects_clients = bool(self.from_client or self.to_client)
+        self.hidden_links = frozenset(
+            link for each in self._active_faults if each.fault.hidden for link in each.fault.links
+        )
         self.active = bool(self._active_faults)
         return self._active_faults
 
@@ -168,14 +174,15 @@ class LinkFaults:
             for active in self._active_faults
         ]
 
-    def cut_peers(self) -> list[str]:
+    def cut_peers(self, *, including_hidden: bool = False) -> list[str]:
         """Return the sorted names of peers whose link is cut in at least one direction."""
         cut = {
             peer
-            for peer, faults in self._outgoing.items()
-            if any(active.fault.cuts for active in faults)
+            for peer, faults in (*self._outgoing.items(), *self._cut_incoming.items())
+            for active in faults
+            if active.fault.cuts and (including_hidden or not active.fault.hidden)
         }
-        return sorted(cut.union(self._cut_incoming))
+        return sorted(cut)
 
     def plan_delivery(self, peer: str, messages: Sequence[Message]) -> DeliveryPlan[Message] | None:
         """Apply faults to messages for a peer. Return None if the link has no faults."""

@@ -12,7 +12,7 @@ IDs, because a gateway applies the faults to the application's connection instea
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
 from kvctl_node.config import LimitsConfig
@@ -75,23 +75,32 @@ class ClientLinks:
                 passed.append((client, immediate))
             for due_s, delayed in by_due_s.items():
                 frame = DelayedFrame(client, encode_frame(delayed), len(delayed))
-                self._hold(self.delayed_requests, frame, due_s)
+                self._hold(faults, self.delayed_requests, frame, due_s)
         return passed
 
     def filter_replies(
         self, client: bytes, replies: list[wire.ReplyMessage]
     ) -> list[wire.ReplyMessage]:
         """Return the replies to send now."""
-        immediate, by_due_s = self._apply(self._faults.to_client, client, replies)
+        faults = self._faults.to_client
+        immediate, by_due_s = self._apply(faults, client, replies)
         for due_s, delayed in by_due_s.items():
             for part, data in split_into_frames(delayed, list, self._limits, self._traffic):
-                self._hold(self.delayed_replies, DelayedFrame(client, data, len(part)), due_s)
+                frame = DelayedFrame(client, data, len(part))
+                self._hold(faults, self.delayed_replies, frame, due_s)
         return immediate
 
     def send_due_replies(self, now_s: float) -> None:
         """Send the delayed replies that are due. Their turns have already been committed."""
         for frame in self.delayed_replies.take_due(now_s):
             self._send(frame.peer, frame.data, frame.messages)
+
+    def visible_delays(self) -> Iterator[DelayedFrame[bytes]]:
+        """Yield the delayed frames of each direction that has no hidden fault."""
+        if not self._faults.from_client.has_hidden:
+            yield from self.delayed_requests
+        if not self._faults.to_client.has_hidden:
+            yield from self.delayed_replies
 
     def _apply(
         self, faults: StreamFaults, client: bytes, messages: list[_Message]
@@ -112,11 +121,11 @@ class ClientLinks:
             if not isinstance(effect, Disruption) and not self._is_probe(client, message):
                 effect = self._count(faults, client, effect)
             if effect is Disruption.RESET:
-                self._traffic.dropped["link_fault"] += len(affected) - index
+                self._count_drops(faults, "link_fault", len(affected) - index)
                 self._send(client, wire.RESET_FRAME, 0)
                 break
             if effect is Disruption.DROP:
-                self._traffic.dropped["link_fault"] += 1
+                self._count_drops(faults, "link_fault", 1)
             elif effect:
                 delayed.setdefault(now_s + effect, []).append(message)
             else:
@@ -137,9 +146,19 @@ class ClientLinks:
             self._reset.append(client)
         return effect if isinstance(effect, Disruption) else delay_s + effect
 
-    def _hold(self, queue: LinkDelays[bytes], frame: DelayedFrame[bytes], due_s: float) -> None:
+    def _hold(
+        self,
+        faults: StreamFaults,
+        queue: LinkDelays[bytes],
+        frame: DelayedFrame[bytes],
+        due_s: float,
+    ) -> None:
         if not queue.hold(frame, due_s):
-            self._traffic.dropped["delay_queue_full"] += frame.messages
+            self._count_drops(faults, "delay_queue_full", frame.messages)
+
+    def _count_drops(self, faults: StreamFaults, reason: str, messages: int) -> None:
+        if not faults.has_hidden:
+            self._traffic.dropped[reason] += messages
 
 
 def _is_health_check(request: wire.ClientRequest) -> bool:

@@ -35,6 +35,7 @@ from kvctl_node.ports import Arrivals, Clock, Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientRequest, ReplyMessage
 from kvctl_node.protocol.codec import MalformedFrameError
+from kvctl_node.protocol.link_fault import Link
 from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.protocol.status import LinkSnapshot, TransportSnapshot
@@ -186,7 +187,7 @@ class ZmqTransport:
         passed = []
         for frame in frames:
             if self.faults.drops_incoming(frame.sender, len(frame.messages)):
-                self.peer_traffic.dropped["link_fault"] += len(frame.messages)
+                self._count_drops((frame.sender, self.name), "link_fault", len(frame.messages))
             else:
                 passed.append(frame)
         return passed
@@ -263,9 +264,8 @@ class ZmqTransport:
         plan = self.faults.plan_delivery(peer, messages)
         if plan is None:
             return messages
-        dropped = self.peer_traffic.dropped
         if plan.lost:
-            dropped["link_fault"] += plan.lost
+            self._count_drops((self.name, peer), "link_fault", plan.lost)
         if plan.delayed:
             now_s = self._clock.now().monotonic_s
             for delay_ms, delayed in plan.delayed.items():
@@ -274,9 +274,14 @@ class ZmqTransport:
                 ):
                     frame = DelayedFrame(peer, data, len(part))
                     if not self._delays.hold(frame, now_s + delay_ms / 1000):
-                        dropped["delay_queue_full"] += len(part)
+                        self._count_drops((self.name, peer), "delay_queue_full", len(part))
             self._note_delayed_frames()
         return plan.immediate
+
+    def _count_drops(self, link: Link, reason: str, messages: int) -> None:
+        """Count the messages that faults drop, unless the count would give a hidden fault away."""
+        if link not in self.faults.hidden_links:
+            self.peer_traffic.dropped[reason] += messages
 
     def on_tick(self, now: Instant) -> None:
         """Maintain the Unix sockets, and send the delayed frames that are due.
@@ -293,7 +298,7 @@ class ZmqTransport:
             if link is None or not link.connected:
                 self.peer_traffic.dropped["peer_unreachable"] += frame.messages
             elif self.faults.drops_outgoing(frame.peer, frame.messages):
-                self.peer_traffic.dropped["link_fault"] += frame.messages
+                self._count_drops((self.name, frame.peer), "link_fault", frame.messages)
             else:
                 self._send_frame(link, frame.data, frame.messages)
         self._client_links.send_due_replies(now.monotonic_s)
@@ -340,6 +345,7 @@ class ZmqTransport:
 
     def snapshot(self) -> TransportSnapshot:
         """Return the transport's counters for status reports and metrics."""
+        delayed_frames, delayed_bytes = self._measure_visible_delays()
         return TransportSnapshot(
             peers=self.peer_traffic.snapshot(),
             clients=self.client_traffic.snapshot(),
@@ -350,12 +356,19 @@ class ZmqTransport:
             handshakes_accepted=self._authenticator.accepted,
             handshakes_failed=self.links.handshakes_failed,
             handshakes_refused=self._authenticator.rejected,
-            faults=tuple(fault.id for fault in self.faults.reports()),
+            faults=tuple(fault.id for fault in self.faults.reports() if not fault.hidden),
             cut_peers=tuple(self.faults.cut_peers()),
-            delayed_frames=sum(map(len, self._queues)),
-            delayed_bytes=sum(queue.bytes for queue in self._queues),
+            delayed_frames=delayed_frames,
+            delayed_bytes=delayed_bytes,
             tcp_reason=self._unix_listeners.problem,
         )
+
+    def _measure_visible_delays(self) -> tuple[int, int]:
+        """Return the number and size of the delayed frames on links without a hidden fault."""
+        hidden = self.faults.hidden_links
+        costs = [each.cost_bytes for each in self._delays if (self.name, each.peer) not in hidden]
+        costs += (each.cost_bytes for each in self._client_links.visible_delays())
+        return len(costs), sum(costs)
 
     def close(self) -> None:
         """Close all sockets. Queued frames get up to `LINGER_MS` to be delivered. Idempotent."""

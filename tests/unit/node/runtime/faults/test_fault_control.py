@@ -233,10 +233,11 @@ def test_fault_commands_return_plain_data(tmp_path: Path) -> None:
     for command, arguments in (("fault_set", CUT), ("faults", {}), ("fault_lift", {"id": "f1"})):
         done = admin.run(ClientAdmin(1, command, arguments), rig.at(0))
         assert isinstance(done, AdminDone)
-        ((_, (document,)),) = done.result.items()
+        (document,) = done.result["lifted" if command == "fault_lift" else "faults"]
         assert (document["id"], document["drop"]) == ("f1", True)
         assert list(map(list, document["links"])) == [["n1", "n2"]]
-    assert admin.run(ClientAdmin(2, "faults", {}), rig.at(0)) == AdminDone(2, {"faults": ()})
+    empty = AdminDone(2, {"faults": (), "hidden": ()})
+    assert admin.run(ClientAdmin(2, "faults", {}), rig.at(0)) == empty
 
 
 @pytest.mark.parametrize("command", ["list", "set", "lift"])
