@@ -7,7 +7,7 @@ import sys
 from contextlib import suppress
 
 from kvctl.cli.context import Invocation
-from kvctl.paths import DEFAULT_CLUSTER, was_cluster_deleted
+from kvctl.paths import DEFAULT_CLUSTER, cluster_directory, was_cluster_deleted
 
 
 def can_confirm(run: Invocation) -> bool:
@@ -29,6 +29,19 @@ def is_interactive(run: Invocation) -> bool:
     with suppress(OSError):
         return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()
     return True
+
+
+def _is_typed_at_prompt() -> bool:
+    """Return True if the process leads the terminal's foreground process group.
+
+    An interactive shell creates a group for each command, whereas a script's commands join the
+    script's group. A session leader has no shell above it: `docker run -t IMAGE sh -c '...'`
+    becomes one when `sh` replaces itself with its last command.
+    """
+    try:
+        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpid() != os.getsid(0)
+    except OSError:
+        return False
 
 
 def confirm(run: Invocation, consequence: str) -> bool:
@@ -54,8 +67,28 @@ def confirm_inferred_cluster(run: Invocation, action: str) -> bool:
     name = run.pin_cluster()
     if name in (None, DEFAULT_CLUSTER) or not was_cluster_deleted():
         return True
+    return _confirm_or_warn(run, action, name, can_ask=can_confirm(run))
+
+
+def confirm_purge(run: Invocation) -> bool:
+    """Like `confirm_inferred_cluster`, but also ask if `up` inferred the cluster too.
+
+    A user who follows the quick start expects `up` to create a cluster and `down --purge` to delete
+    that one. Scripts run the same two commands, so even on a terminal they only get a warning.
+    """
+    name = run.pin_cluster()
+    if name is None or was_cluster_deleted() or not _was_inferred_by_up(name):
+        return confirm_inferred_cluster(run, "delete")
+    return _confirm_or_warn(run, "delete", name, can_ask=can_confirm(run) and _is_typed_at_prompt())
+
+
+def _was_inferred_by_up(name: str) -> bool:
+    return os.path.exists(cluster_directory(name).inferred_path)  # noqa: PTH110 - never raises
+
+
+def _confirm_or_warn(run: Invocation, action: str, name: str, *, can_ask: bool) -> bool:
     consequence = f"about to {action} cluster {name!r}, which was selected as the only cluster"
-    if can_confirm(run):
+    if can_ask:
         return confirm(run, consequence)
     run.out.warn(consequence, hint=f"add `-c {name}` or set KVCTL_CLUSTER to select it explicitly")
     return True

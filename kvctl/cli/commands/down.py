@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from kvctl.cli.confirm import confirm_inferred_cluster, inferred_ephemeral_cluster
+from kvctl.cli.confirm import confirm_inferred_cluster, confirm_purge, inferred_ephemeral_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
@@ -21,12 +21,17 @@ def down(
     Each node finishes its current work before it exits. A node that does not exit within the
     timeout is killed; no acknowledged writes are lost.
 
+    If neither this command nor the last `up` names the cluster, and it is not `default`, --purge
+    asks for confirmation at a shell prompt. In a script, it only prints a warning.
+
     Examples:
       kvctl down              stop all nodes and keep their data
       kvctl down --purge      stop all nodes and delete the cluster
     """
-    deletes_data = purge or inferred_ephemeral_cluster(run) is not None
-    if deletes_data and not confirm_inferred_cluster(run, "delete"):
+    if purge:
+        if not confirm_purge(run):
+            return ExitCode.NO
+    elif inferred_ephemeral_cluster(run) and not confirm_inferred_cluster(run, "delete"):
         return ExitCode.NO
     report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:

@@ -47,7 +47,7 @@ from kvctl.errors import (
 )
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings, read_settings
-from kvctl.paths import cluster_directory
+from kvctl.paths import DEFAULT_CLUSTER, cluster_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal
 from kvctl.schemas.cluster import UpDocument
@@ -226,15 +226,18 @@ def up(
     """
     check_mutually_exclusive(fg=fg, no_wait=no_wait)
     options = replace(_to_up_options(run, requested), foreground=fg)
-    if fg:
-        run.pin_cluster()
+    is_inferred = run.pin_cluster() not in (None, DEFAULT_CLUSTER) and requested.config is None
     engine = run.engine if engine_name is None else run.open_engine(engine_name)
+    if is_inferred:
+        _announce_inferred(run, engine.name)
     if redis:
         engine.require(Capability.GATEWAY, "`kvctl up --redis`")
 
     def start() -> None:
         with nullcontext() if fg else _report_running_nodes(run):
             report = engine.up(options, wait=not no_wait)
+        if not is_inferred:
+            _forget_inferred(report.cluster)
         _show_up(run, report, waited=not no_wait)
         if requested.r or requested.w or requested.config:
             _note_stale_reads(run, report)
@@ -261,6 +264,21 @@ def up(
         )
     else:
         start()
+
+
+def _announce_inferred(run: Invocation, name: str) -> None:
+    """Say that the cluster was selected as the only one, and record that for `down --purge`."""
+    run.out.note(
+        f"selected the existing cluster {name!r} because it is the only one; "
+        f"run `kvctl up -c {DEFAULT_CLUSTER}` to create a new cluster"
+    )
+    with suppress(OSError):  # A cluster must start even on a full disk.
+        cluster_directory(name).inferred_path.touch(0o600)
+
+
+def _forget_inferred(name: str) -> None:
+    with suppress(OSError):  # A leftover file only causes a prompt or a warning.
+        cluster_directory(name).inferred_path.unlink()
 
 
 def _end_foreground(engine: Engine) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import fcntl
 import os
+import shlex
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -26,6 +28,7 @@ from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.stopped_cluster import make_cluster
+from tests.dashboard.end_to_end.terminal import Terminal
 from tests.support.unprivileged import file_permissions_enforced
 from tests.support.waiting import DEADLINE_S, wait_until
 
@@ -61,11 +64,8 @@ def test_erasing_an_inferred_cluster_asks_on_a_terminal(
     assert "cluster 'shop'" in outcome.stderr
 
 
-@pytest.mark.usefixtures("default_deleted")
-def test_up_makes_an_earlier_deletion_irrelevant(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("kvctl.cluster.lifecycle.up_down.start_all", Mock(return_value=((), "")))
+@pytest.mark.usefixtures("default_deleted", "no_nodes")
+def test_up_makes_an_earlier_deletion_irrelevant(kvctl: Command) -> None:
     assert kvctl("up").code == 0
     assert kvctl("down", "--purge", terminal=True, typed=b"no\n").code == 0
 
@@ -95,6 +95,76 @@ def test_the_confirmed_cluster_is_purged_even_if_default_appears_meanwhile(
     monkeypatch.setattr("kvctl.terminal.output.Output.warn", lambda *_: make_cluster("default"))
     assert kvctl("down", "--purge", terminal=True, typed=b"yes\n").code == 0
     assert cluster_names() == ["default"]
+
+
+@pytest.fixture
+def no_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make `up` succeed without starting a process."""
+    monkeypatch.setattr("kvctl.cluster.lifecycle.up_down.start_all", Mock(return_value=((), "")))
+
+
+@pytest.mark.usefixtures("no_nodes")
+def test_up_says_that_it_inferred_the_cluster_and_a_purge_then_warns(kvctl: Command) -> None:
+    started = kvctl("up", terminal=True, typed=b"no\n")
+    assert (started.code, "'shop' because it is the only one" in started.stderr) == (0, True)
+    assert "`kvctl up -c default`" in started.stderr
+    for line in ("down", "reset --purge", "salvage n1"):
+        assert "about to" not in kvctl(*line.split()).stderr
+    purged = kvctl("down", "--purge", "-q")
+    assert (purged.code, cluster_names()) == (0, [])
+    assert purged.stderr.startswith("warning: about to delete cluster 'shop'")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("line", "answer", "remaining"),
+    [
+        ("{kvctl} down --purge", "no", ["shop"]),
+        ("{kvctl} down --purge", "yes", []),
+        ("{kvctl} down --purge -c shop", "", []),
+        ('sh -c "{kvctl} down --purge; true"', "", []),
+        ("exec {kvctl} down --purge", "", []),
+    ],
+    ids=["declined", "confirmed", "named", "script", "session leader"],
+)
+@pytest.mark.usefixtures("no_nodes")
+def test_a_purge_after_an_inferred_up_asks_only_at_a_shell_prompt(
+    line: str, answer: str, remaining: list[str], kvctl: Command
+) -> None:
+    kvctl("up")
+    environment = {"CI": "", "HISTFILE": ""}
+    with Terminal(["--norc", "-i"], program=["bash"], environment=environment) as shell:
+        shell.press(line.format(kvctl=shlex.join([sys.executable, "-m", "kvctl"])) + "\n")
+        shell.until(lambda screen: "type yes" in screen or "deleted cluster" in screen)
+        assert ("type yes" in shell.text) == bool(answer)
+        assert ("about to delete" in shell.text) == ("-c shop" not in line)
+        if answer:
+            shell.press(f"{answer}\n")
+            shell.until(lambda screen: "canceled" in screen or "deleted cluster" in screen)
+    assert cluster_names() == remaining
+
+
+@pytest.mark.parametrize("naming", ["-c shop", "--config -", "KVCTL_CLUSTER"])
+@pytest.mark.usefixtures("no_nodes")
+def test_a_purge_is_silent_once_up_has_named_the_cluster(
+    naming: str, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kvctl("up")
+    with monkeypatch.context() as patch:
+        if naming == "KVCTL_CLUSTER":
+            patch.setenv(naming, "shop")
+        options = naming.split() if naming.startswith("-") else ()
+        started = kvctl("up", *options, stdin=b"[quorum]\nr = 2\n")
+    assert (started.code, "only one" in started.stderr) == (0, False)
+    assert kvctl("down", "--purge", "-q") == (0, b"", "")
+
+
+@pytest.mark.usefixtures("no_nodes")
+def test_the_default_cluster_is_started_and_purged_silently(kvctl: Command) -> None:
+    kvctl("down", "--purge")
+    make_cluster("default")
+    assert "only one" not in kvctl("up").stderr
+    assert kvctl("down", "--purge", "-q") == (0, b"", "")
 
 
 # ------------------------------------------------------------------ up --fg
