@@ -10,6 +10,9 @@ A cell that a spreadsheet would run as a formula gets a leading apostrophe. So d
 already looks escaped, which makes the escaping reversible. A key that has siblings, an expiry or a
 data type, or that is not UTF-8, does not fit into two cells, so its value cell holds the JSON
 record.
+
+A table with further columns may be an annotated dump, or an unrelated table that happens to have an
+`enc` column. Only the rows that `dump` could have written are decoded there.
 """
 
 from __future__ import annotations
@@ -24,6 +27,8 @@ from kvctl.transfer.formats.jsonl import from_base64, parse_record
 from kvctl.transfer.formats.reader_types import LoadedRecord, RefusedRecordError, quote_text
 
 COLUMNS = ("key", "value", "enc")
+ENCODINGS = ("utf-8", "base64", "record")
+"""The values that `dump` writes in the `enc` column."""
 _FORMULA = re.compile(r"'*+(?:[\t\r]|\s*+[=+\-@＝＋－＠])")  # including the full-width forms
 _NEGATIVE_NUMBER = re.compile(r"-[0-9]+(?:\.[0-9]+)?")
 _NEEDS_QUOTES = re.compile(r'[",;\t\r\n]|^\s|\s$')

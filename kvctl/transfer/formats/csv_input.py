@@ -5,8 +5,10 @@ from __future__ import annotations
 import csv
 import io
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import chain, islice
+from typing import NamedTuple
 
 import msgspec
 
@@ -50,6 +52,8 @@ from kvctl_node.errors import InvalidRequestError
 
 _ESCAPED = ("backslash", *DIALECTS)
 """The values of `--quoting` that only databases write, with no padding."""
+_UNDECODED = "some rows were stored as written, because their `enc` cell is not valid for the value"
+_UNDECODED_HINT = "use utf-8, base64 or record, or pass `--value value` to ignore the column"
 
 
 def read_csv(
@@ -157,6 +161,25 @@ def _padding(start: TableStart, options: ReadOptions) -> str:
     return "both" if first_cell.strip() and first_cell.endswith(" ") else "left"
 
 
+class _DumpColumns(NamedTuple):
+    """The positions of the columns that `dump` writes."""
+
+    key: int
+    value: int
+    enc: int
+    has_others: bool
+    """Whether the table has further named columns."""
+
+
+def _find_dump_columns(header: list[str], options: ReadOptions) -> _DumpColumns | None:
+    """Return the columns of a dump, or None if one is missing or the options disable decoding."""
+    names = [normalize_name(name) for name in header]
+    if options.value or options.quoting in _ESCAPED or not {*csv_dump.COLUMNS} <= {*names}:
+        return None
+    key, value, enc = map(names.index, csv_dump.COLUMNS)
+    return _DumpColumns(key, value, enc, sum(map(bool, names)) > len(csv_dump.COLUMNS))
+
+
 class _Table:
     """A converter from the rows of one table to records."""
 
@@ -181,13 +204,7 @@ class _Table:
         self._strips_left = bool(padding) and options.quoting == "none"
         self.overflow_hint = QUOTING_HINT if options.quoting in (None, "csv") else ""
         self._report = report
-        self._enc = None
-        names = [normalize_name(name) for name in self._names]
-        is_escaped = options.quoting in _ESCAPED
-        if not (options.value or is_escaped) and sorted(filter(None, names)) == sorted(
-            csv_dump.COLUMNS
-        ):
-            self._enc = names.index("enc")
+        self._dump = _find_dump_columns(self._names, options)
         report.format = {"": "table", "\t": "tsv"}.get(start.delimiter, "csv")
         report.header, report.has_key_fields = start.has_header, True
         report.key_column = self.key_index + 1
@@ -218,20 +235,30 @@ class _Table:
             return LoadedRecord(key, (self._as_json(key, cells),))
         if cells[self._value] is NULL:
             raise RefusedRecordError(key, "the value is null")
-        if self._enc is not None:
-            enc = cells[self._enc] if self._enc < len(cells) else ""
-            return self._rekeyed(csv_dump.parse_dump_row(key_cell, cells[self._value], enc), cells)
+        if self._dump and (record := self._decode(self._dump, cells)):
+            return record
         if key != key.strip():
             warning = "some keys start or end with whitespace, which was preserved"
             self._report.warnings[warning] = ""
         return LoadedRecord(key, (cells[self._value].encode("utf-8", "surrogateescape"),))
 
-    def _rekeyed(self, record: LoadedRecord, cells: list[str]) -> LoadedRecord:
-        """Apply the template to a dump's decoded key, which can differ from the key's cell."""
+    def _decode(self, dump: _DumpColumns, cells: list[str]) -> LoadedRecord | None:
+        """Return the record for a dump's row, or None if the row must be stored as written."""
+        cells = cells + [""] * (self._width - len(cells))
+        key, value, enc = cells[dump.key], cells[dump.value], cells[dump.enc]
+        record = None
+        if not dump.has_others:
+            record = csv_dump.parse_dump_row(key, value, enc)
+        elif enc in csv_dump.ENCODINGS:
+            with suppress(InvalidRequestError):
+                record = csv_dump.parse_dump_row(key, value, enc)
+        if record is None:
+            self._report.warnings[_UNDECODED] = _UNDECODED_HINT
+            return None
+        cells[dump.key] = record.key  # The decoded key can differ from its cell.
         if self._template is None:
-            return record
-        decoded = [*cells[: self.key_index], record.key, *cells[self.key_index + 1 :]]
-        return record._replace(key=self._build_key(self._template, decoded))
+            return record._replace(key=cells[self.key_index])
+        return record._replace(key=self._build_key(self._template, cells))
 
     def _build_key(self, template: KeyTemplate, cells: list[str]) -> str:
         parts = []
@@ -272,7 +299,7 @@ class _Table:
         columns = " and ".join(map(self._column, self._key_columns))
         key = columns if self._template is None else f"built from {columns}"
         facts = [header, f"key is {key}", f"value is {value}"]
-        used = (*self._key_columns, self._value, self._enc)
+        used = (*self._key_columns, self._value, self._dump and self._dump.enc)
         unused = [name for index, name in enumerate(self._names) if name and index not in used]
         if unused and self._value is not None:
             facts.append(f"ignoring {quote_names(unused)}")

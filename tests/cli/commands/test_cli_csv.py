@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import json
 from itertools import chain, islice, repeat
 
 import pytest
@@ -157,6 +158,57 @@ def test_a_dumped_row_round_trips_and_has_no_formula(key: str, versions: list[by
     assert entry.record == LoadedRecord(key, tuple(versions))
     for cell in next(csv.reader(io.StringIO(row.decode(), newline=""))):
         assert cell.removeprefix("-").isdigit() or not cell.startswith(tuple("=+-@\t\r"))
+
+
+ANNOTATED = [
+    {"key": "=sum", "value": "=1+1", "enc": "utf-8"},
+    {"key": "photo", "value": "/wA=", "enc": "base64"},
+    {"key": "hits", "type": "counter", "total": 42},
+    {"key": "tags", "type": "set", "elements": ["a", "b"], "enc": "utf-8"},
+    {"key": "session", "expiring_value": "x", "enc": "utf-8", "expires_ms": 2**42},
+    {"key": "cart", "siblings": [{"value": "a"}, {"deleted": True}]},
+]
+
+
+def read_records(lines: list[bytes], **options: object) -> tuple[list[object], InputReport]:
+    report = InputReport()
+    entries = read_entries(iter(lines), ReadOptions(**options), report)
+    return [entry.record for entry in entries], report
+
+
+@pytest.mark.parametrize("template", [b"%b,note\n", b"note,%b\n", b"note,%b,other\n"])
+def test_added_columns_and_fields_do_not_change_what_a_dump_loads(template: bytes) -> None:
+    dump = [header_row(), *map(dump_row, ANNOTATED)]
+    expected, _ = read_records(dump)
+    records, report = read_records([template % line.rstrip() for line in dump])
+    assert (records, report.warnings) == (expected, {})
+    assert "ignoring 'note'" in report.description
+    lines = [json.dumps({"note": "n", **document}).encode() + b"\n" for document in ANNOTATED]
+    records, report = read_records(lines)
+    assert (records, report.ignored_fields) == (expected, {"note"})
+
+
+def test_other_rows_of_a_wider_table_are_stored_as_written(
+    kvctl: Command, store: FakeClient
+) -> None:
+    content = (
+        b"key,value,enc,n\na,aGk=,base64,\nb,'=1,,\nc,68,hex,\nd,?,base64,\ne,5,record,\nf,6\n"
+    )
+    outcome = kvctl("load", stdin=content)
+    assert (outcome.code, outcome.stderr.count("warning:")) == (0, 1)
+    assert stored_values(store) == {"a": "hi", "b": "'=1", "c": "68", "d": "?", "e": "5", "f": "6"}
+    outcome = kvctl("load", "--value", "value", stdin=content)
+    assert (stored_values(store)["a"], "warning:" in outcome.stderr) == ("aGk=", False)
+
+
+@pytest.mark.parametrize(
+    ("options", "key"), [("--key id", "'=7"), ("--key-template {id}:{key}", "'=7:=a")]
+)
+def test_an_added_column_can_be_part_of_the_key(
+    options: str, key: str, kvctl: Command, store: FakeClient
+) -> None:
+    kvctl("load", *options.split(), stdin=b"id,key,value,enc\n'=7,'=a,aGk=,base64\n")
+    assert stored_values(store) == {key: "hi"}
 
 
 def test_formula_escapes_are_removed_only_from_dumps(kvctl: Command, store: FakeClient) -> None:
