@@ -55,10 +55,10 @@ def resolve(
     The command prints the versions that it replaces. The write uses their causal context, so any
     version that is written concurrently survives as a sibling. Without --pick, --value or --merge,
     the command only lists the versions and exits with code 6. The --merge command receives the
-    versions as JSON Lines on standard input; a tombstone's `value` is null. --pick keeps the
-    version's expiry, whereas a value from --value or --merge never expires. A counter or a set
-    conflicts only with a version of another type. --pick keeps its type, whereas --value and
-    --merge store a plain value.
+    versions as JSON Lines on standard input; a tombstone's `value` is null. Picking a tombstone
+    deletes the key. --pick keeps the version's expiry, whereas a value from --value or --merge
+    never expires. A counter or a set conflicts only with a version of another type. --pick keeps
+    its type, whereas --value and --merge store a plain value.
 
     Examples:
       kvctl resolve cart:7                    show the versions
@@ -118,12 +118,14 @@ def _reject_ambiguous_value(current: GetResult, text: str) -> None:
             "`resolve` does not read a value from standard input",
             hint="use `--merge CMD` to store a command's output, or `--value -` to store a dash",
         )
-    versions = [format_dot(version.dot) for version in current.siblings]
+    versions = _versions_by_dot(current)
     if text in versions or re.fullmatch(r"n[0-9]+:[0-9]+", text):
         keep = kvctl_command("resolve", current.text, options=["--pick", text])
+        is_tombstone = text in versions and versions[text].deleted
+        effect = "keep that tombstone and delete the key" if is_tombstone else "keep that version"
         raise InvalidRequestError(
             f"{text!r} looks like a version rather than a value",
-            hint=f"run `{keep}` to keep that version, or use --value to store the text",
+            hint=f"run `{keep}` to {effect}, or use --value to store the text",
         )
 
 
@@ -165,14 +167,21 @@ def _warn_about_dash(run: Invocation, key: str) -> None:
     )
 
 
+def _versions_by_dot(result: GetResult) -> dict[str, Version]:
+    return {format_dot(version.dot): version for version in result.siblings}
+
+
 def _picked_version(result: GetResult, pick: str) -> Version:
     """Return the version named `pick`.
 
     Raises `InvalidRequestError` if the key has no such version.
     """
-    versions = {format_dot(version.dot): version for version in result.siblings}
+    versions = _versions_by_dot(result)
     if pick not in versions:
-        known = ", ".join(versions)
+        known = ", ".join(
+            f"{dot} (deletes the key)" if version.deleted else dot
+            for dot, version in versions.items()
+        )
         raise InvalidRequestError(
             f"key '{result.text}' has no version {pick!r}",
             hint=f"pick one of these versions: {known}",

@@ -160,8 +160,9 @@ def format_sibling(out: Output, version: Version, *, terminal: bool | None = Non
 
 
 def conflict_hint(result: GetResult) -> str:
-    """Return a hint that explains how to resolve the key's siblings."""
-    pick = ("--pick", format_dot(result.siblings[0].dot))
+    """Return a hint that explains how to resolve the key's siblings without deleting the key."""
+    live = next(version for version in result.siblings if not version.deleted)
+    pick = ("--pick", format_dot(live.dot))
     return (
         f"run `{kvctl_command('resolve', result.text, options=pick)}` to keep that version, or "
         "use --value or --merge to replace all versions; "

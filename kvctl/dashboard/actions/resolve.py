@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 PREVIEW_LINES_MAX = 12
 DROP_LABEL = "drop"
 MERGED_HEADING = "Merged value:"
+_DELETES_KEY = "This deletes the key."
 _TYPED_IS_FINAL = "a conflict with a counter or a set cannot be restored"
 
 
@@ -39,6 +40,8 @@ def keep_sibling(conflict: KeyConflict, dot: Dot) -> Action:
     """Build an action that keeps one sibling. Keeping a tombstone deletes the key."""
     words = _resolve_command(conflict, "--pick", format_dot(dot))
     preview = [_preview_line(version, kept=version.dot == dot) for version in conflict.versions]
+    if any(version.dot == dot and version.value is None for version in conflict.versions):
+        preview.append(_DELETES_KEY)
     if any(version.type != "value" for version in conflict.versions):
         preview.append("This cannot be undone.")
     return _resolution_action(conflict, words, lambda values: values[dot], preview, picked=dot)
@@ -100,11 +103,16 @@ def resolve_all(actions: Mapping[str, Action]) -> Action:
     if len(actions) == 1:
         return next(iter(actions.values()))
     preview = [f"The siblings of {len(actions)} keys will be resolved:"]
+    if deleted := sum(_DELETES_KEY in action.preview for action in actions.values()):
+        # The list below may be too short to show these keys.
+        preview.insert(
+            0, f"This deletes {pluralize(deleted, 'key')} whose newest sibling is a tombstone."
+        )
     for key, action in list(actions.items())[:PREVIEW_LINES_MAX]:
         writes = [
             line.strip()
             for line in action.preview
-            if not line.startswith((DROP_LABEL, MERGED_HEADING))
+            if not line.startswith((DROP_LABEL, MERGED_HEADING, _DELETES_KEY))
         ]
         preview.append(f"{abbreviate(key)}  {abbreviate(', '.join(writes))}")
     if len(actions) > PREVIEW_LINES_MAX:

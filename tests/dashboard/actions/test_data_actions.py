@@ -147,6 +147,16 @@ def test_merged_and_typed_values_replace_the_siblings_and_do_not_expire(
     assert expiry_by_value(store, "typed") == {"é".encode(): None}
 
 
+def test_a_preview_announces_every_key_that_it_deletes(store: SimulatedStore) -> None:
+    store.write_siblings("cart", None, b"milk")
+    conflict = shown_conflict(store, "cart")
+    deletes, keeps = (resolve.keep_sibling(conflict, ("n1", counter)) for counter in (1, 2))
+    assert "This deletes the key." in deletes.preview
+    listed = {f"k{number}": keeps for number in range(resolve.PREVIEW_LINES_MAX)}
+    assert "deletes" not in " ".join((*keeps.preview, *resolve.resolve_all(listed).preview))
+    assert "deletes 1 key" in resolve.resolve_all(listed | {"unlisted": deletes}).preview[0]
+
+
 def test_resolving_skips_a_key_that_changed_after_it_was_shown(store: SimulatedStore) -> None:
     for key in ("a", "b"):
         store.write_siblings(key, b"eggs", b"milk")
