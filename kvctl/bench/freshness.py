@@ -1,7 +1,8 @@
 """The rule that decides whether a stale response is wrong or permitted.
 
-A linearizable key must never be stale. Other keys must be fresh if R + W > N at the start of the
-run, unless a sloppy quorum marks the response as `degraded`.
+A linearizable key must never be stale. Other keys must be fresh if R + W > N, unless a sloppy
+quorum marks the response as `degraded`. R and W are the run's own, or else the cluster's settings
+at the start of the run.
 
 `kvctl config set` can weaken the quorums during a run. The change reaches each node at a different
 time, and a write at W = 1 can still be missed after the old settings are restored. The current
@@ -22,7 +23,7 @@ class Freshness(NamedTuple):
     """What a store guarantees about the benchmark's keys."""
 
     quorum: QuorumConfig
-    """The settings at the start of the run."""
+    """The settings at the start of the run, with the run's own R and W if it has them."""
     is_linearizable: bool
 
     def is_guaranteed(self, degraded: bool) -> bool:

@@ -60,7 +60,7 @@ class WorkerConfig(msgspec.Struct, frozen=True):
     level: str | None = None
     r: Quorum | None = None
     w: Quorum | None = None
-    """The write quorum. R and W apply only to external stores; a cluster uses its own settings."""
+    """The write quorum. R and W configure an external store's client; see also `options`."""
     number: int = 1
     """The client's number, which is unique within a run."""
     url: StoreUrl | None = None

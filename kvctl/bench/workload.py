@@ -32,9 +32,10 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import count, cycle
 from operator import attrgetter, itemgetter
 from random import Random
-from typing import Protocol, TypeVar, cast, runtime_checkable
+from typing import Protocol, TypedDict, TypeVar, cast, runtime_checkable
 
 import msgspec
+from msgspec.structs import replace
 
 from kvctl.bench.bulk_writes import write_all
 from kvctl.bench.freshness import Freshness
@@ -44,6 +45,7 @@ from kvctl.bench.schedule import Schedule
 from kvctl.client.batch import Batch
 from kvctl.client.batch_protocols import KeyRecord, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
+from kvctl.client.operations import GetOptions
 from kvctl_node.errors import (
     IndeterminateError,
     InvalidRequestError,
@@ -85,6 +87,12 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether to read every key back after the measurement."""
     interval_s: float | None = None
     """The length of the intervals that `run_bench` reports during the run, if any."""
+    r: int | None = None
+    w: int | None = None
+    """The write quorum. R and W are options of each request, which only the built-in engine takes.
+
+    They apply to the preload and the workload. None stands for the client's default.
+    """
 
     @property
     def preloads(self) -> bool:
@@ -103,6 +111,11 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             raise InvalidRequestError("--put blind cannot be used with --workload incr")
         if self.verify and (self.workload == "incr" or self.put_kind == "blind"):
             raise InvalidRequestError("--verify cannot be used with --put blind or --workload incr")
+        if self.workload == "incr" and self.r is not None:
+            raise InvalidRequestError(
+                "-r cannot be used with --workload incr",
+                hint="an increment reads with the cluster's R; change it with `kvctl config set`",
+            )
         if self.in_flight < 1:
             raise InvalidRequestError("--in-flight must be at least 1")
         if self.seconds > SECONDS_MAX:
@@ -130,6 +143,12 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def key_checksum(key: bytes) -> bytes:
     """Return the four bytes that tie a value to its key."""
     return zlib.crc32(key).to_bytes(4, "big")
+
+
+class _WriteQuorum(TypedDict, total=False):
+    """The option that puts and increments have in common."""
+
+    w: int
 
 
 class _OwnedKey:
@@ -210,7 +229,12 @@ class WorkloadClient:
         self._is_linearizable = isinstance(client, _LinearizableKeys) and client.is_linearizable(
             self._prefix
         )
-        self._freshness = Freshness(client.describe().quorum, self._is_linearizable)
+        defaults = client.describe().quorum
+        quorum = replace(defaults, r=options.r or defaults.r, w=options.w or defaults.w)
+        self._freshness = Freshness(quorum, self._is_linearizable)
+        # An external store rejects these options even if they are None.
+        self._r: GetOptions = {"r": options.r} if options.r else {}
+        self._w: _WriteQuorum = {"w": options.w} if options.w else {}
         self.meter = Meter(clock)
 
     def preload(self, *, retry: bool = True) -> None:
@@ -246,11 +270,11 @@ class WorkloadClient:
                 owned = self._by_key[key]
                 if is_counter:
                     owned.sent += 1
-                    cast("Batch", batch).increment(key)
+                    cast("Batch", batch).increment(key, **self._w)
                 else:
                     # A retry must supersede the earlier attempt, which may have been stored.
                     blind = not (self._is_linearizable or owned.sent)
-                    batch.put(key, self._next_value(owned), blind=blind)
+                    batch.put(key, self._next_value(owned), blind=blind, **self._w)
         return errors
 
     def run(self) -> Measurement:
@@ -298,19 +322,19 @@ class WorkloadClient:
                 self.meter.measured.sending_s = ended_s - self.meter.from_s
             elif self._options.workload == "get":
                 keys = self._until_the_end(reads, bytes)
-                batch.get_all(keys, on_done=self._on_get)
+                batch.get_all(keys, on_done=self._on_get, **self._r)
             elif self._options.workload == "put":
                 pairs = self._until_the_end(writes, itemgetter(0))
-                batch.put_all(pairs, blind=blind, on_done=self._on_put)
+                batch.put_all(pairs, blind=blind, on_done=self._on_put, **self._w)
             elif self._options.workload == "incr":
                 for owned in self._until_the_end(self._idle_keys(), attrgetter("key")):
                     self._increment(batch, owned)
             else:
                 for key, value in self._until_the_end(_alternate(reads, writes), itemgetter(0)):
                     if value is None:
-                        batch.get(key, on_done=self._on_get)
+                        batch.get(key, on_done=self._on_get, **self._r)
                     else:
-                        batch.put(key, value, blind=blind, on_done=self._on_put)
+                        batch.put(key, value, blind=blind, on_done=self._on_put, **self._w)
 
     def _submit_on_schedule(
         self,
@@ -332,11 +356,11 @@ class WorkloadClient:
             elif workload == "get" or (workload == "mixed" and number % 2):
                 key = next(reads)
                 self.meter.scheduled[key] = due_s
-                batch.get(key, on_done=self._on_get)
+                batch.get(key, on_done=self._on_get, **self._r)
             else:
                 key, value = next(writes)
                 self.meter.scheduled[key] = due_s
-                batch.put(key, value, blind=blind, on_done=self._on_put)
+                batch.put(key, value, blind=blind, on_done=self._on_put, **self._w)
 
     def _read_back(self) -> None:
         """Look for the last write of every key, which the workload may never have read."""
@@ -414,7 +438,7 @@ class WorkloadClient:
         assert isinstance(batch, Batch)
         owned.sent += 1
         owned.busy = True
-        batch.increment(owned.key, on_done=self._on_increment)
+        batch.increment(owned.key, on_done=self._on_increment, **self._w)
 
     # ------------------------------------------------------------ verification
 

@@ -148,12 +148,16 @@ class Invocation:
         return client
 
     def connect_builtin(
-        self, at: DcOptions = DEFAULT_DC_OPTIONS, *, r: Quorum | None = None
+        self,
+        at: DcOptions = DEFAULT_DC_OPTIONS,
+        *,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
     ) -> Client:
         """Like `connect`, for a command whose capability only the built-in engine has."""
-        at.reject_explicit_quorums(r, None)
+        at.reject_explicit_quorums(r, w)
         client = self.builtin().connect(timeout_s=self.request_timeout_s, dc=at.dc, level=at.level)
-        _check_replicas(client, r, None)
+        _check_replicas(client, r, w)
         self.note_failovers(client)
         return client
 

@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Annotated, Any, Literal
 
 from msgspec import Struct
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from kvctl.bench.cleanup import Spared, parse_run_id, remove_keys
 from kvctl.bench.interval_table import HEADER, format_interval, interval_remarks
@@ -27,6 +27,7 @@ from kvctl.terminal.output import Output, OutputFormat, Table
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S
+from kvctl_node.config.data_centers import majority, quorum_size
 from kvctl_node.errors import InvalidRequestError
 
 _RATE_SHARE_MIN = 0.9
@@ -119,6 +120,10 @@ def bench(
     The keys start with `bench/`. To measure linearizable keys, create the cluster with
     `kvctl up --linearizable bench/`.
 
+    -r and -w apply to this run's requests alone, and determine which stale reads are wrong. On the
+    built-in engine, the cluster's quorums still apply to --verify, to the final deletes, and to any
+    read that a node needs for a write.
+
     Each error is `rejected` (the request had no effect), `indeterminate` (its outcome is unknown)
     or `wrong` (the value is incorrect, or staler than the quorums permit). After any error, the
     exit code is 1. Ctrl-C or SIGTERM stops the run early. The command then prints the results so
@@ -153,6 +158,7 @@ def bench(
     Examples:
       kvctl bench                                    write for 10 seconds
       kvctl bench --workload get --time 5s
+      kvctl bench --workload get -r 1                compare this with -r 3
       kvctl bench --rate 500 --time 1m               apply a steady load
       kvctl bench --rate 300 --interval 1s           watch the effect of a fault
       kvctl bench --clients 2 --in-flight 128 --yardstick -o json
@@ -160,11 +166,6 @@ def bench(
       kvctl bench --target redis://localhost:6379    run the same load on Redis
     """
     local_store = run.engine if not target and isinstance(run.engine, LocalStore) else None
-    if not (target or local_store) and (r, w) != (None, None):
-        raise InvalidRequestError(
-            "-r and -w require --target or a local Cassandra cluster",
-            hint="to change the quorums of a kvctl cluster, use `kvctl config set r=2`",
-        )
     if run_id is not None and not cleanup:
         raise InvalidRequestError("--run-id requires --cleanup", hint="add --cleanup")
     if cleanup:
@@ -176,6 +177,8 @@ def bench(
     order = WorkerConfig(options, cluster, target, timeout_s, at.dc, at.level, r, w)
     if local_store is not None:
         order = _for_local_store(run, local_store, order)
+    elif cluster and (r, w) != (None, None):
+        order = _with_request_quorums(run, order, at)
     if cluster and isinstance(run.engine, SimulatedStore):
         report = run.engine.bench(order, clients=clients, baseline=yardstick, keep=keep)
         return _print_report(run, report, what.rate)
@@ -246,6 +249,25 @@ def _for_local_store(run: Invocation, store: LocalStore, config: WorkerConfig) -
     config = store.bench_config(config)
     run.out.note("local nodes are tuned to start quickly, so the results do not predict production")
     return config
+
+
+def _with_request_quorums(run: Invocation, config: WorkerConfig, at: DcOptions) -> WorkerConfig:
+    """Return `config` with its R and W as options of each request to the built-in engine.
+
+    Raises `InvalidRequestError` if the nodes would reject those requests.
+    """
+    if isinstance(run.engine, SimulatedStore):
+        raise run.engine.unsupported("`bench` with -r or -w")
+    with run.connect_builtin(at, r=config.r, w=config.w) as client:
+        n = client.describe().quorum.n
+        is_linearizable = client.is_linearizable(KEY_PREFIX)
+    r, w = (None if size is None else quorum_size(size, n) for size in (config.r, config.w))
+    if is_linearizable and min(r or n, w or n) < majority(n):
+        raise InvalidRequestError(
+            f"the benchmark's keys are linearizable, so -r and -w must be at least {majority(n)}",
+            hint="omit the option",
+        )
+    return replace(config, options=replace(config.options, r=r, w=w))
 
 
 def _announce_preload(run: Invocation, options: WorkloadOptions, clients: int) -> None:

@@ -108,6 +108,58 @@ def test_slow_responses_alone_do_not_mean_that_the_rate_was_missed(
     assert (outcome.code, "reached only 16" in outcome.stderr) == (0, warns)
 
 
+def test_clients_that_together_reach_the_rate_cause_no_warning(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clients = [Measurement(ops=30, seconds=3, sending_s=3)] * 2
+    report = aggregate(WorkloadOptions(workload="get", rate=10), clients)
+    monkeypatch.setattr(bench, "run_bench", Mock(return_value=report))
+    for rate, warns in (("20", False), ("40", True)):
+        outcome = kvctl("bench", "--target", "redis://localhost", "--rate", rate, "--clients", "2")
+        assert ("reached only 20" in outcome.stderr) == warns
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("r", "code"), [("1", 0), ("quorum", 0), ("all", 1)])
+def test_the_read_quorum_applies_to_one_run(
+    kvctl: Command, simulated: SimulatedStore, r: str, code: int
+) -> None:
+    simulated.stop("n3")
+    options = f"--workload get --keys 4 --time 20ms -r {r} -o json"
+    outcome = kvctl("bench", *options.split())
+    assert (outcome.code, outcome.document["rejected"] > 0) == (code, bool(code))
+    assert simulated.client.describe().quorum == QuorumConfig(3, 2, 2)
+
+
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [
+        ("-r 4", "between 1 and N=3"),
+        ("-w 4 --clients 2", "between 1 and N=3"),
+        ("-w 1 --level local", "--level cannot be combined"),
+        ("-r 3 --workload incr", "-r cannot be used"),
+    ],
+)
+def test_unusable_quorums_are_rejected_before_any_write(
+    kvctl: Command, simulated: SimulatedStore, options: str, problem: str
+) -> None:
+    outcome = kvctl("bench", *options.split())
+    assert (outcome.code, problem in outcome.stderr, simulated.stored_keys()) == (2, True, [])
+
+
+@pytest.mark.parametrize(("options", "code"), [("-r 1", 2), ("-w one", 2), ("-r 2", 0)])
+def test_linearizable_keys_need_a_majority(
+    kvctl: Command,
+    simulated: SimulatedStore,
+    monkeypatch: pytest.MonkeyPatch,
+    options: str,
+    code: int,
+) -> None:
+    report_with(monkeypatch)
+    monkeypatch.setattr(bench, "KEY_PREFIX", "lock/")
+    assert kvctl("bench", *options.split()).code == code
+
+
 def test_an_interrupted_run_prints_its_results_and_the_cleanup_command(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:

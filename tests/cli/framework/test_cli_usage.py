@@ -185,11 +185,6 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         ("put k v --blind --context x", "--blind and --context cannot be used together", ""),
         ("up --fg --no-wait", "--fg and --no-wait cannot be used together", ""),
         (
-            "bench -r 1",
-            "-r and -w require --target or a local Cassandra cluster",
-            "to change the quorums of a kvctl cluster, use `kvctl config set r=2`",
-        ),
-        (
             "config set replicas=5",
             "unknown setting 'replicas'",
             "set the replication factor when you create the cluster, with `kvctl up --replicas N`",

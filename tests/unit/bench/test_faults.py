@@ -288,6 +288,34 @@ def test_stale_responses_are_permitted_after_the_quorums_are_lowered(
     assert 0 < report.stale == bench.workload.meter.snapshot().stale < report.ops
 
 
+@pytest.mark.parametrize(("size", "r", "is_wrong"), [(1, 3, True), (1, 2, False), (2, 1, False)])
+def test_the_quorums_of_the_run_decide_whether_a_stale_read_is_wrong(
+    start: Start, size: int, r: int, is_wrong: bool
+) -> None:
+    bench = start(3, r=size, w=size)
+    bench.after(4, bench.driver.spawn, "vandal", bench.delete_keys)
+    report = bench.run(workload="get", r=r)
+    assert (report.wrong > 0, report.stale > 0) == (is_wrong, not is_wrong)
+
+
+@pytest.mark.parametrize("rate", [0, 100])
+@pytest.mark.parametrize(
+    ("workload", "quorums"),
+    [("put", {"w": 1}), ("incr", {"w": 1}), ("get", {"r": 1, "w": 1}), ("mixed", {"r": 1, "w": 1})],
+)
+def test_every_request_uses_the_quorums_of_the_run(
+    start: Start, workload: str, quorums: dict[str, int], rate: int
+) -> None:
+    bench = start(2, n=2, r=2 if "r" in quorums else 1, w=2, mode="strict")
+    bench.cluster.kill("n2")
+    bench.cluster.run_for(6)
+    kind = "blind" if workload == "mixed" else "overwrite"  # An overwrite needs the cluster's R.
+    report = bench.run(
+        workload=workload, put_kind=kind, rate=rate, seconds=0.05, warm_up_s=0, **quorums
+    )
+    assert (report.errors, report.ops > 0) == (0, True), report.error_samples
+
+
 @pytest.mark.parametrize(("rate", "seconds"), [(10, 3), (0.001, 3), (0, 0.2)])
 def test_a_stopped_run_ends_like_a_shorter_one(start: Start, rate: float, seconds: float) -> None:
     bench = start(1)
