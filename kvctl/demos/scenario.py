@@ -64,6 +64,9 @@ _SECTIONS = ("storage", "limits", "timing", "repair")
 _HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
 _ERROR_PATH = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
 
+_SYNONYMS = {**dict.fromkeys(("name", "title", "summary"), ("say", "claim")), "directory": ()}
+"""The top-level fields that describe a step or a check when they appear in one."""
+
 
 class ScenarioError(ConfigError):
     """A scenario file cannot be read, or contains an error."""
@@ -187,9 +190,8 @@ def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Pat
         scenario = read_toml(text.encode(), Scenario)
     except DECODE_ERRORS as error:
         reason = describe_decode_error(error, text.encode())
-        raise ScenarioError(
-            _locate_error(reason, text, source), hint=unknown_field_hint(error, Scenario)
-        ) from error
+        hint = unknown_field_hint(error, Scenario, _SYNONYMS)
+        raise ScenarioError(_locate_error(reason, text, source), hint=hint) from error
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
         if len(steps) > STEPS_MAX:
             raise ScenarioError(

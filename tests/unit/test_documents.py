@@ -12,7 +12,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvctl.dashboard.feeds.replay import read_recording
-from kvctl.demos.scenario import Scenario, load_scenario
+from kvctl.demos.scenario import Scenario, ScenarioError, load_scenario, parse_scenario
 from kvctl.paths.lock import read_holder
 from kvctl.transfer.formats.jsonl import parse_record
 from kvctl_node.causality.context_token import decode_token, encode_token
@@ -261,6 +261,33 @@ def test_misspelled_field_is_reported_with_a_suggestion(
         msgspec.toml.decode(text, type=kind)
     assert simplify_reason(describe_decode_error(raised.value, text.encode())) == reason
     assert unknown_field_hint(raised.value, kind) == hint
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("name = 'x'", "did you mean `say`?"),
+        ("title = 'x'", "did you mean `say`?"),
+        ("check = [{ name = 'x' }]", "did you mean `claim`?"),
+        ("directory = 'x'", "use one of these fields: say, run"),
+        ("conclusion = 'x'", "move `conclusion` to the top level"),
+    ],
+)
+def test_only_a_misplaced_field_of_a_step_is_sent_to_the_top_level(line: str, hint: str) -> None:
+    with pytest.raises(ScenarioError) as raised:
+        parse_scenario(f"title = 't'\n[[step]]\nrun = 'kvctl status'\n{line}", source="s.toml")
+    assert raised.value.hint.startswith(hint)
+
+
+@pytest.mark.parametrize(
+    ("word", "written"),
+    [("yes", "true"), ("On", "true"), ("no", "false"), ("off", "false"), ("strict", '"strict"')],
+)
+def test_a_bare_word_in_toml_is_corrected_to_its_likely_type(word: str, written: str) -> None:
+    text = f"a = {word}\n".encode()
+    with pytest.raises(DECODE_ERRORS) as raised:
+        msgspec.toml.decode(text)
+    assert f"write `{written}` instead of `{word}`" in describe_decode_error(raised.value, text)
 
 
 class _WithKey(msgspec.Struct):

@@ -69,6 +69,7 @@ _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘�
 _FENCES = ("```", "~~~")
 _FENCE_CAUSE = ": this is a Markdown code fence; delete the fence lines around the content"
 _BARE_WORD = r"=\s*([A-Za-z][\w-]*)\s*(?:#.*)?$"
+_BOOLEAN_WORDS = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 _INVALID = r"invalid character \(byte (\d+)\)$"
 _TOML_STRING_OR_COMMENT = (
     rb'(?s)"""(?:[^"\\]++|\\.|"(?!""))*+"*|"(?:[^"\\\n]++|\\.)*+"?'
@@ -220,6 +221,8 @@ def _describe_bare_word(word: str) -> str:
     """Return a suffix that shows how to write a value that was copied from `kvctl config get`."""
     if word.lower() in ("true", "false"):
         return f": write `{word.lower()}` instead of `{word}`; booleans in a file are lowercase"
+    if boolean := _BOOLEAN_WORDS.get(word.lower()):
+        return f": write `{boolean}` instead of `{word}` for a boolean; only a string needs quotes"
     return f': write `"{word}"` instead of `{word}`; strings in a file need quotes'
 
 

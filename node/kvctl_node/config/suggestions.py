@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 
@@ -51,10 +51,13 @@ def simplify_reason(reason: str) -> str:
     return reason.replace(" - at `$.", " in `").replace(" - at `$", " in `")
 
 
-def unknown_field_hint(error: BaseException, kind: type) -> str:
+def unknown_field_hint(
+    error: BaseException, kind: type, synonyms: Mapping[str, Collection[str]] | None = None
+) -> str:
     """Return a hint for an unknown-field error from decoding a document of type `kind`.
 
-    Returns "" if `error` is any other kind of error.
+    `synonyms` has the top-level fields that are not merely misplaced if a section contains them,
+    each with the fields that the author may have meant. Returns "" for any other kind of error.
     """
     unknown = re.search(_UNKNOWN_FIELD, str(error))
     if unknown is None:
@@ -63,14 +66,14 @@ def unknown_field_hint(error: BaseException, kind: type) -> str:
     for segment in re.finditer(_PATH_SEGMENT, unknown[2] or ""):
         current_type = _child_type(current_type, segment[1])
     names = _fields(current_type)
+    choices = f"use one of these fields: {', '.join(names)}"
+    if synonyms and unknown[1] in synonyms:
+        meant = [name for name in names if name in synonyms[unknown[1]]]
+        return f"did you mean `{meant[0]}`?" if meant else choices
     for section, content in (*names.items(), *_fields(root).items()):
         if unknown[1] in _fields(content):
             return f"move `{unknown[1]}` to the [{section}] section"
-    return (
-        top_level_hint([unknown[1]], kind)
-        or did_you_mean(unknown[1], names)
-        or f"use one of these fields: {', '.join(names)}"
-    )
+    return top_level_hint([unknown[1]], kind) or did_you_mean(unknown[1], names) or choices
 
 
 def top_level_hint(misplaced: Iterable[str], kind: type) -> str:
