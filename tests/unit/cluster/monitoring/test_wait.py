@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from itertools import combinations
 from typing import Any
 
 import msgspec
@@ -221,6 +222,15 @@ def test_converged_requires_stable_topology_no_hints_and_matching_state(
     quiet = {"hints": hints(), "gossip": views(), "merkle_roots": roots(), "changes": topologies()}
     responses = {**quiet, **changed}
     assert unmet_reason("converged", **responses) == expected
+
+
+@pytest.mark.parametrize(("node", "peer"), [*combinations(NAMES, 2)])
+def test_converged_compares_every_pair_of_nodes(node: str, peer: str) -> None:
+    differing = roots()
+    differing[node]["roots"][peer] = "bb"
+    quiet = {"hints": hints(), "gossip": views(), "changes": topologies()}
+    reason = unmet_reason("converged", merkle_roots=differing, **quiet)
+    assert reason == f"{node} and {peer} are out of sync"
 
 
 @pytest.mark.parametrize("text", ["", "red", "hints", "hints=x", "seen", "seen n3", "seen n9=up"])

@@ -114,6 +114,13 @@ def test_expiry_is_set_at_creation_and_inherited():
     assert recreated.write.expires_ms is None
 
 
+def test_permanent_subtotal_stays_permanent_next_to_an_expiring_one():
+    permanent = update(EMPTY_OBJECT, "a#1").increment(5).stored
+    expiring = update(EMPTY_OBJECT, "b#1", expires_ms=100).increment(20).stored
+    updated = update(merge_objects(permanent, expiring), "a#1").increment(1).stored
+    assert total_of(decode_object(hide_expired(encode_object(updated), 100)).siblings) == 6
+
+
 def test_counter_that_merged_past_the_limit_can_only_move_back():
     full = [update(EMPTY_OBJECT, actor).increment(INTEGER_MAX).stored for actor in ("a#1", "b#1")]
     for stored in (full[0], merge_objects(*full)):
