@@ -15,6 +15,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
+from msgspec.structs import replace
 from rich.style import Style
 from textual.events import Key
 from textual.keys import key_to_character
@@ -103,6 +104,10 @@ class FakeCluster:
         if links.kind != "link":
             assert effect.pop("drop")
         return self._do(links.kind, *map(",".join, links.words), **effect)
+
+    def set_quorum(self, **changes: object) -> None:
+        self._do("set_quorum", **changes)
+        self.config = replace(self.config, quorum=replace(self.config.quorum, **changes))
 
     def deliver_hints(self, *nodes: str, timeout_s: float) -> SimpleNamespace:
         assert not timeout_s, "the dashboard must not wait for hints"

@@ -8,9 +8,11 @@ Textual action string.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from os import fsdecode
 from typing import TYPE_CHECKING, Any, NamedTuple
+
+from msgspec.structs import asdict
 
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import ProcessStatus
@@ -28,6 +30,7 @@ from kvctl.dashboard.actions.key_commands import (
     update_set,
     write_key,
 )
+from kvctl.dashboard.actions.key_requests import ChangedMeanwhileError
 from kvctl.dashboard.actions.members import add_node, decommission, set_capacity, wipe
 from kvctl.dashboard.actions.repair import compare, repair
 from kvctl.dashboard.actions.reset import reset
@@ -243,25 +246,34 @@ def _config(view: ClusterView, line: CommandLine) -> Action:
     return _quorum_action(view, changes)
 
 
-def _quorum_action(view: ClusterView, changes: dict[str, Any]) -> Action:
-    """Build an action that changes R, W or the mode, and whose undo restores the old values.
+def _quorum_action(
+    view: ClusterView, changes: Mapping[str, Any], expected: Mapping[str, Any] | None = None
+) -> Action:
+    """Build an action that changes R, W or the mode. Its undo restores only what it changed.
 
-    An attempt to change N is rejected with an explanation.
+    The action fails unless the `expected` settings are still in effect, so that an undo cannot
+    revert a later change from a shell. An attempt to change N is rejected with an explanation.
     """
+    quorum = update_quorum(view.cluster, view.quorum, changes)
     settings = [f"{name}={value}" for name, value in changes.items()]
-    before = view.quorum
     message = f"set {', '.join(settings)}"
-    level = before.level if isinstance(before, MultiDcQuorum) else "quorum"
+    level = view.quorum.level if isinstance(view.quorum, MultiDcQuorum) else "quorum"
     if changes.keys() & {"r", "w"} and (note := ignored_quorums_note(level)):
         message += f"; {note}"
 
     def perform(engine: Engine) -> ActionResult:
+        before = asdict(engine.config.quorum)  # The view may lag behind a command in a shell.
+        for name, value in (expected or {}).items():
+            if before[name] != value:
+                raise ChangedMeanwhileError(
+                    f"{name} has since been set to {before[name]}; nothing was undone"
+                )
         engine.set_quorum(**changes)
-        previous = {"r": before.r, "w": before.w, "mode": before.mode}
-        return ActionResult(message, _quorum_action(view, previous))
+        changed = {name: value for name, value in changes.items() if value != before[name]}
+        previous = {name: before[name] for name in changed}
+        return ActionResult(message, _quorum_action(view, previous, changed) if changed else None)
 
-    words = command_arguments("config set", settings)
-    return Action(words, perform, quorum=update_quorum(view.cluster, before, changes))
+    return Action(command_arguments("config set", settings), perform, quorum=quorum)
 
 
 def _put(_: ClusterView, line: CommandLine) -> Action:
@@ -283,18 +295,25 @@ def _get(_: ClusterView, line: CommandLine) -> Action:
 # ---------------------------------------------------------------- replicas
 
 
-def _hints(_: ClusterView, line: CommandLine) -> ResolvedCommand:
+def _hints(view: ClusterView, line: CommandLine) -> ResolvedCommand:
     verb = line.values["action"]
-    return "app.show_page('hints')" if verb is None else _hints_action(verb)
+    if verb is None:
+        return "app.show_page('hints')"
+    held = {queue.history.latest.held for queue in hint_queues(view)}
+    return _hints_action(verb, can_undo=held != {verb == "hold"})
 
 
-def _hints_action(verb: str) -> Action:
-    """Build an action that pauses (`hold`) or resumes (`release`) hint delivery."""
+def _hints_action(verb: str, *, can_undo: bool) -> Action:
+    """Build an action that pauses (`hold`) or resumes (`release`) hint delivery.
+
+    There is nothing to undo if the queues were already in that state.
+    """
 
     def perform(engine: Engine) -> ActionResult:
         engine.hold_hints(verb == "hold")
         past_tense, inverse = ("paused", "release") if verb == "hold" else ("resumed", "hold")
-        return ActionResult(f"{past_tense} hint delivery", _hints_action(inverse))
+        undo = _hints_action(inverse, can_undo=False) if can_undo else None
+        return ActionResult(f"{past_tense} hint delivery", undo)
 
     return Action(command_arguments("hints", [verb]), perform)
 

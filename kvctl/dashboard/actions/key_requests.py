@@ -38,7 +38,7 @@ class Resolution(NamedTuple):
 
 
 class ChangedMeanwhileError(KvctlError):
-    """The key was modified after the user saw its siblings."""
+    """A key or setting has been modified since the dashboard read or wrote it."""
 
     kind = "changed"
 

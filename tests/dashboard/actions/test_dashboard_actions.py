@@ -105,7 +105,7 @@ def test_typed_commands_act_and_can_be_undone() -> None:
             (":partition n1,n2 n3,n4,n5", ("partition", "n1,n2", "n3,n4,n5"), "(fault f1)"),
             ("U", ("heal", "f1"), "healed 1 fault"),
             (":config set r=1 w=3", ("set_quorum", {"r": 1, "w": 3}), "set r=1, w=3"),
-            ("U", ("set_quorum", {"r": 2, "w": 2, "mode": "sloppy"}), "set r=2, w=2"),
+            ("U", ("set_quorum", {"r": 2, "w": 2}), "set r=2, w=2"),
             (":pause n1,n2", None, "set r=2, w=2"),
         )
         assert "no read quorum." in dashboard.text, "losing a read quorum needs confirmation"
@@ -273,3 +273,22 @@ def test_a_refused_decommission_suggests_a_start_only_if_the_node_is_stopped(cau
     with pytest.raises(UnavailableError) as refused:
         decommission("n4").perform(cluster)
     assert ("`:start n4`" if cause else "the node's hint") in refused.value.hint
+
+
+@pytest.mark.slow
+def test_undo_reverts_only_the_settings_that_the_dashboard_changed() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        cluster = dashboard.cluster
+        cluster.set_quorum(w=1)  # A shell's change that the view does not show yet.
+        await dashboard.play((":config set r=2 w=3", ("set_quorum", {"r": 2, "w": 3}), "w=3"))
+        cluster.set_quorum(r=1, mode="strict")
+        await dashboard.play(("U", ("set_quorum", {"w": 1}), "set w=1"))
+
+        await dashboard.play((":config set w=3", ("set_quorum", {"w": 3}), "set w=3"))
+        cluster.set_quorum(w=2)
+        await dashboard.play(("U", None, "w has since been set to 2; nothing was undone"))
+
+        await dashboard.play((":config set w=2", ("set_quorum", {"w": 2}), "set w=2"))
+        await dashboard.play(("U", None, "nothing to undo"))
+
+    run_dashboard(scenario, *all_up())
