@@ -147,9 +147,9 @@ def test_view_follows_the_cluster_and_repaints_only_on_changes() -> None:
         assert app.painter.render_context is context, "nothing has changed"
         pane = app.query_one(RingPane)
         labels = {label.text: label.position for label in pane.picture.overlay.labels}
-        assert list(labels) == ["n1✓", "n2✓", "n3✗", "n4·", "n5"]
+        assert list(labels) == ["n1✓", "n2✓", "n3✗", "n4", "n5"]
         ends = [(line.start, line.end) for line in pane.picture.overlay.lines]
-        assert ends == [(labels["n1✓"], labels[name]) for name in ("n1✓", "n2✓", "n4·")]
+        assert ends == [(labels["n1✓"], labels[name]) for name in ("n1✓", "n2✓", "n4")]
 
         now_ms[0] += 60_000  # The last request is then too old to be drawn on the ring.
         responses = [

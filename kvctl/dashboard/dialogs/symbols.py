@@ -9,7 +9,7 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import REPORTER, SUBJECT
-from kvctl.dashboard.widgets.divergent_text import NOT_MET
+from kvctl.dashboard.widgets.divergent_text import DIVERGED
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     COUNTED,
@@ -27,7 +27,7 @@ from kvctl.dashboard.widgets.glyphs import (
 )
 from kvctl.dashboard.widgets.ring_legend import Rim, rim_legend
 
-SYMBOL_WIDTH = 11
+SYMBOL_WIDTH, MEANING_WIDTH = 11, 64
 
 
 class Symbol(NamedTuple):
@@ -43,7 +43,7 @@ _STATES = Symbol(
     Text(" ").join(Text(condition_label(state), condition_style(state)) for state in Condition),
 )
 _AT_LEAST = Symbol("28+", "at least 28; a node that is not responding may have more", WARN)
-_NOT_MET = Symbol(NOT_MET, "concurrent versions that no node holds together yet", WARN)
+_DIVERGED = Symbol(DIVERGED, "concurrent versions that no node holds together yet", WARN)
 _ARC = Symbol("arc", "a node's share of the data; neighboring arcs are unrelated")
 _STRIP = (
     Symbol("[166]", "the selected range, with its replicas below it"),
@@ -59,7 +59,7 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
         Symbol(f"{LATE} 1.4s", "a peer that is up but late, and its round trip", WARN),
         _ARC,
         Symbol("n4(2)", "n4 is the second of the nodes that store the located key", OK),
-        _NOT_MET,
+        _DIVERGED,
     ),
     "vnodes": _STRIP,
     "key": (
@@ -73,7 +73,7 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
         Symbol("n1:2", "a sibling's dot: the second write that n1 coordinated"),
         Symbol("◆", "the sibling's own write", BAD),
         Symbol(f"{FULL} {EMPTY}", "a write that the sibling had seen; one that it had not"),
-        _NOT_MET,
+        _DIVERGED,
     ),
     "merkle": (
         Symbol("●", "a subtree that is equal on both nodes", OK),
@@ -98,8 +98,10 @@ def symbol_lines(page: str, *, is_survey: bool = False, use_symbols: bool = Fals
     """Explain the symbols on a page and in the header. `use_symbols` is as in a render context."""
     symbols = list((_BY_SURVEY_PAGE if is_survey else _BY_PAGE).get(page, ()))
     if page == "overview":
-        rim = rim_legend(tuple(Rim), use_symbols=use_symbols)
-        symbols.append(Symbol("rim", Text.assemble("the ranges' health: ", rim)))
+        rim = rim_legend(
+            tuple(Rim), MEANING_WIDTH, use_symbols=use_symbols, failure="requests fail"
+        )
+        symbols.append(Symbol("rim", Text.assemble("range health: ", rim)))
     if page in _WITH_STATES:
         symbols.append(_STATES)
     return [

@@ -31,7 +31,7 @@ from kvctl.dashboard.status_messages import RUN_IN_SHELL
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.conflict_guide import introduction_lines, resolution_lines
 from kvctl.dashboard.widgets.divergent_text import (
-    NOT_MET,
+    DIVERGED,
     describe_further_versions,
     describe_search_limits,
     divergent_lines,
@@ -292,7 +292,7 @@ class ConflictsPage(Page):
         create = conflict_menu_items(context)
         if (divergent := self.divergent) is not None:
             summary = (
-                f"This key has {len(divergent.versions)} concurrent versions that have not met."
+                f"This key has {len(divergent.versions)} concurrent versions on different nodes."
             )
             return Menu(divergent.key, [summary], [*key_menu_items(divergent.key), *create])
         if conflict is None:
@@ -470,7 +470,7 @@ def _row(conflict: KeyConflict, *, is_marked: bool) -> Row:
         (
             Cell(COUNTED if is_marked else "", OK),
             Cell(conflict.key, "bold"),
-            Cell(NOT_MET if conflict.is_divergent else str(len(conflict.versions)), WARN),
+            Cell(DIVERGED if conflict.is_divergent else str(len(conflict.versions)), WARN),
             Cell(dots),
         ),
     )

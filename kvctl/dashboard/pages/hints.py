@@ -39,7 +39,7 @@ COLUMNS = (
     Column("OLDEST", 6, right=True),
     Column("DRAIN/S", 7, right=True),
     Column("ETA", 6, right=True),
-    Column("TREND", 10, max_width=HISTORY_MAX),
+    Column("TREND", 7, max_width=HISTORY_MAX),
 )
 _HOLD = MenuItem("h", "pause all hint delivery", ("hints", "hold"))
 _RELEASE = MenuItem("r", "resume all hint delivery", ("hints", "release"))

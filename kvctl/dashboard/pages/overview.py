@@ -34,7 +34,12 @@ from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_detail import NodeDetail
 from kvctl.dashboard.widgets.node_rows import gossip_table, node_columns, node_rows
 from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
-from kvctl.dashboard.widgets.request_rows import OPERATION_COLUMNS, operation_key, operation_rows
+from kvctl.dashboard.widgets.request_rows import (
+    MARKS_LEGEND,
+    OPERATION_COLUMNS,
+    operation_key,
+    operation_rows,
+)
 from kvctl.dashboard.widgets.ring_pane import RING_CAPTION, RING_TITLE, RingPane
 from kvctl.dashboard.widgets.ring_picture import ring_picture
 from kvctl.dashboard.widgets.sorted_table import HeadTable, SortedTable
@@ -305,6 +310,8 @@ class OverviewPage(Page):
             if table.display:
                 title = self._titles.setdefault(name, str(table.border_title))
                 note = _detection_note(context) if title == STATES_TITLE else ""
+                if name == REQUESTS and table.rows:
+                    note = f"{title} ({MARKS_LEGEND})"
                 _set_height(table, heights[name], sizes[name], title, note)
         if focused not in heights:
             self.screen.set_focus(tables[next(iter(heights))])

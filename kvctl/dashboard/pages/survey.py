@@ -28,6 +28,7 @@ from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import BAD
 from kvctl.dashboard.widgets.key_hints import cluster_key
 from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
+from kvctl.dashboard.widgets.ring_legend import describe_failure
 from kvctl.dashboard.widgets.ring_pane import (
     RING_CAPTION,
     RING_TITLE,
@@ -123,6 +124,7 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
             offline=context.offline,
             sides=context.side_names,
             rim_side=context.side_name(self.selected_node),
+            failure=describe_failure(context.availability(self.selected_node)),
         )
 
 

@@ -15,7 +15,7 @@ from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, fit_to_width
 
-NOT_MET = "not met"
+DIVERGED = "diverged"
 """The mark of a divergent key."""
 VALUE_WIDTH_MIN = 12
 
@@ -36,8 +36,9 @@ def divergent_lines(conflict: KeyConflict, width: int, height: int) -> list[Text
     """Show which nodes hold each version in at most `height` lines, with advice if it fits."""
     versions = conflict.versions
     heading = Text.assemble(
-        (f"{len(versions)} concurrent versions have not met", WARN),
-        f": no node holds {'both' if len(versions) == 2 else 'them all'}.",
+        ("The replicas have diverged", WARN),
+        f": no node holds {'both' if len(versions) == 2 else f'all {len(versions)}'} "
+        "concurrent versions.",
     )
     advice = [
         Text("They become siblings, which you can resolve, once the nodes exchange them.", DIM),
@@ -93,4 +94,4 @@ def describe_further_versions(siblings: KeyConflict, view: ClusterView) -> str:
     if not further:
         return ""
     holders = format_names({node for version in further for node in version.holders})
-    return f"{NOT_MET}: {pluralize(len(further), 'more version')} on {holders}"
+    return f"{DIVERGED}: {pluralize(len(further), 'more version')} on {holders}"

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from itertools import accumulate, pairwise
+from operator import add
 from typing import Any, ClassVar, NamedTuple
 
 from rich.segment import Segment
@@ -71,11 +72,25 @@ class Column(NamedTuple):
     """Whether the column is hidden if there is not enough space."""
 
 
-@lru_cache(maxsize=64)
-def column_widths(columns: tuple[Column, ...], table_width: int) -> tuple[int, ...]:
-    """Return each column's width in a table `table_width` cells wide, with 0 for hidden columns.
+class Span(NamedTuple):
+    """The place of a column in a row, in cells. A hidden column has no width and no gap."""
 
-    Columns that can grow share the remaining space.
+    start: int
+    width: int
+    gap: int
+    """The space that follows the column."""
+
+    @property
+    def end(self) -> int:
+        return self.start + self.width
+
+
+@lru_cache(maxsize=64)
+def column_spans(columns: tuple[Column, ...], table_width: int) -> tuple[Span, ...]:
+    """Place each column in a table `table_width` cells wide.
+
+    Optional columns are hidden until the others fit with one space between them. Any remaining
+    space first widens those gaps to two spaces, and is then shared by the columns that can grow.
     """
     widths = [column.width for column in columns]
     remaining = table_width - SCROLLBAR_WIDTH - sum(widths) - len(widths)
@@ -83,13 +98,40 @@ def column_widths(columns: tuple[Column, ...], table_width: int) -> tuple[int, .
         if remaining < 0 and columns[index].optional:
             remaining += widths[index] + 1
             widths[index] = 0
-    while remaining > 0 and (
-        growing := [i for i, column in enumerate(columns) if 0 < widths[i] < column.max_width]
-    ):
+    visible = [index for index, width in enumerate(widths) if width]
+    widened = _widened_gaps(columns, visible, remaining)
+    gaps = [2 if index in widened else 1 if width else 0 for index, width in enumerate(widths)]
+    remaining -= len(widened)
+    while remaining > 0 and (growing := [i for i in visible if widths[i] < columns[i].max_width]):
         for index in growing[:remaining]:
             widths[index] += 1
         remaining -= len(growing[:remaining])
-    return tuple(widths)
+    starts = accumulate(map(add, widths, gaps), initial=0)
+    return tuple(map(Span, starts, widths, gaps))
+
+
+def _widened_gaps(columns: Sequence[Column], visible: Sequence[int], room: int) -> list[int]:
+    """Return the indexes of the columns that are followed by two spaces instead of one.
+
+    If `room` is not enough for all, it goes to the headings that would otherwise read as one. A
+    column without a title holds a mark that belongs to the next column, so it stays close.
+    """
+    pairs = [(left, right) for left, right in pairwise(visible) if columns[left].title]
+    if len(pairs) > room:
+        pairs = [pair for pair in pairs if _headings_touch(columns[pair[0]], columns[pair[1]])]
+    return [left for left, _ in pairs[: max(0, room)]]
+
+
+def _headings_touch(first: Column, second: Column) -> bool:
+    """Return True if only the gap separates the headings of two adjacent columns."""
+    reaches_gap = first.right or len(first.title) >= first.width
+    starts_at_gap = not second.right or len(second.title) >= second.width
+    return reaches_gap and starts_at_gap
+
+
+def column_widths(columns: tuple[Column, ...], table_width: int) -> tuple[int, ...]:
+    """Return each column's width in a table `table_width` cells wide, with 0 for hidden columns."""
+    return tuple(span.width for span in column_spans(columns, table_width))
 
 
 class Cell(NamedTuple):
@@ -103,7 +145,7 @@ class Cell(NamedTuple):
     If this is set, the text must already be safe to draw and exactly as wide as its column.
     """
     separator: str = " "
-    """The single character drawn between this cell and the next."""
+    """The character drawn at the start of the gap that follows the cell."""
     full_text: str = ""
     """The text to copy, if the cell shows only part of it."""
 
@@ -204,9 +246,9 @@ class FixedTable(ScrollView, can_focus=True):
         self.refresh()
 
     @property
-    def widths(self) -> tuple[int, ...]:
-        """The width of each column."""
-        return column_widths(self.columns, self.size.width)
+    def spans(self) -> tuple[Span, ...]:
+        """The place of each column."""
+        return column_spans(self.columns, self.size.width)
 
     def is_wider_than(self, width: int) -> bool:
         """Return True if the table would need a horizontal scroll bar at this width."""
@@ -225,7 +267,7 @@ class FixedTable(ScrollView, can_focus=True):
         return next(matches, -1)
 
     def get_content_width(self, container: Size, viewport: Size) -> int:
-        return sum(column + 1 for column in self.widths if column)
+        return sum(span.width + span.gap for span in self.spans)
 
     def get_content_height(self, container: Size, viewport: Size, width: int) -> int:
         return max(1, len(self.rows)) + 1
@@ -350,17 +392,16 @@ class FixedTable(ScrollView, can_focus=True):
         right = left + self.size.width - self.scrollbar_size_vertical
         if left == 0 and line.cell_length <= right:
             return line
-        starts = accumulate((width + 1 for width in self.widths if width), initial=0)
-        for start, end in pairwise(starts):
-            if start < left < end - 1 and line.crop(start, left).text.strip():
+        for span in self.spans:
+            if span.start < left < span.end and line.crop(span.start, left).text.strip():
                 line = _with_cut_mark(line, left, style)
-            if start < right < end - 1 and line.crop(right, end - 1).text.strip():
+            if span.start < right < span.end and line.crop(right, span.end).text.strip():
                 line = _with_cut_mark(line, right - 1, style)
         return line
 
     def _draw_row(self, cells: Sequence[Cell], overlay: Style) -> Strip:
         segments = []
-        for column, width, cell in zip(self.columns, self.widths, cells, strict=False):
+        for column, (_, width, gap), cell in zip(self.columns, self.spans, cells, strict=False):
             if not width:
                 continue
             offset = 0
@@ -369,12 +410,14 @@ class FixedTable(ScrollView, can_focus=True):
                 segments.append(Segment(part, Style.parse(part_style) + overlay))
                 offset += length
             if cell.parts:
-                segments.append(Segment(" ", overlay))
+                segments.append(Segment(" " * gap, overlay))
                 continue
             style = Style.parse(cell.style) + overlay if cell.style else overlay
             # Truncate long text before the expensive escaping, leaving room for combining marks.
             prefix = cell.text[: (width + 1) * (1 + MARKS_MAX)]
             segments.append(Segment(_fit(prefix, width, column.right, cell.separator), style))
+            if gap > 1:
+                segments.append(Segment(" ", overlay))
         return Strip(segments)
 
 

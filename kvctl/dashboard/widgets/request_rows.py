@@ -25,6 +25,7 @@ OPERATION_COLUMNS = (
     Column("OUTCOME", 11, max_width=14),
     Column("LATENCY", 7, right=True, optional=True),
 )
+MARKS_LEGEND = f"{COUNTED} in the quorum, {NOT_COUNTED} only contacted, {UNREACHABLE} unreachable"
 OUTCOME_STYLES = {"ok": "", "not found": DIM, "degraded": WARN, "conflict": WARN}
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from itertools import pairwise
 
 from rich.text import Text
 
+from kvctl.analysis.health.request_model import RangeAvailability, RangeHealth, ReadAvailability
 from kvctl.dashboard.widgets.glyphs import (
     DIM,
     FULL,
@@ -26,7 +27,6 @@ RIM_BLOCK = "▂"
 """The block that shows the rim's color below a strip, and in the legend."""
 OFFLINE_SYMBOL = "-"
 """The symbol that fills the arc of a node that is not responding."""
-_TITLE_WIDTH = 6
 
 
 class Rim(Enum):
@@ -63,15 +63,15 @@ def scale_rim(states: Sequence[Rim], pixels: int) -> list[Rim]:
 
 def side_legend(sides: Mapping[str, str]) -> Text:
     """List the color of each side of a network partition."""
-    entries = (Text(f"{FULL} {side}", side_color(side)) for side in sorted(set(sides.values())))
-    return Text("side".ljust(_TITLE_WIDTH), DIM) + Text("  ").join(entries)
+    letters = sorted(set(sides.values()))
+    return Text("  ").join(Text(f"{FULL} side {side}", side_color(side)) for side in letters)
 
 
 def owner_legend(
     node_indexes: Mapping[str, int], offline: Collection[str], width: int, *, use_symbols: bool
 ) -> Text:
     """List each node's color or symbol, or refer to the node table if they do not all fit."""
-    line = Text("owner".ljust(_TITLE_WIDTH - 1), DIM)
+    line = Text("owner", DIM)
     for name, index in node_indexes.items():
         is_offline = name in offline
         symbol = OFFLINE_SYMBOL if is_offline else node_symbol(index)
@@ -83,13 +83,36 @@ def owner_legend(
     return Text(f"owner {'symbols' if use_symbols else 'colors'} match the node table", DIM)
 
 
-def rim_legend(states: Collection[Rim], *, use_symbols: bool, title: str = "") -> Text:
-    """Explain the given states of the rim."""
-    entries = (
-        Text.assemble(
-            (state.symbol if use_symbols else RIM_BLOCK, state.color), (f" {state.label}", DIM)
-        )
-        for state in reversed(Rim)
-        if state in states and not (use_symbols and state is Rim.OK)
-    )
-    return Text(title and title.ljust(_TITLE_WIDTH), DIM) + Text(" ").join(entries)
+def describe_failure(ranges: Iterable[RangeAvailability]) -> str:
+    """Name the requests that fail on every range that lacks a quorum, as in `cannot read`."""
+    broken = {item for item in ranges if item.health is RangeHealth.BROKEN}
+    verbs = []
+    if all(item.reads < ReadAvailability.STALE for item in broken):
+        verbs.append("read")
+    if all(item.writes is RangeHealth.BROKEN for item in broken):
+        verbs.append("write")
+    return f"cannot {'/'.join(verbs)}" if verbs else "has no quorum"
+
+
+def rim_legend(
+    states: Collection[Rim], width: int, *, use_symbols: bool, failure: str, side: str = ""
+) -> Text:
+    """Explain as many of the rim's `states` as fit, starting with the most urgent.
+
+    `failure` is the label of `Rim.NO_QUORUM`. In a network partition, the first entry names the
+    `side` that the rim describes.
+    """
+    entries: list[Text] = []
+    for state in Rim:
+        if state not in states or (use_symbols and state is Rim.OK):
+            continue
+        label = failure if state is Rim.NO_QUORUM else state.label
+        if side and not entries:
+            label = f"side {side} {label}" if state is Rim.NO_QUORUM else f"{label} on side {side}"
+        swatch = state.symbol if use_symbols else RIM_BLOCK
+        entries.append(Text.assemble((swatch, state.color), (f" {label}", DIM)))
+    if side and entries:
+        entries[0].highlight_words([f"side {side}"], side_color(side))
+    while entries and Text("  ").join(entries).cell_len > width:
+        entries.pop()
+    return Text("  ").join(entries)

@@ -14,7 +14,7 @@ latest request, and lines lead from the request's coordinator to the nodes invol
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from operator import itemgetter
 from typing import NamedTuple
@@ -123,6 +123,8 @@ class RingPicture(NamedTuple):
     """The side of the network partition that `health` describes."""
     key_hint: str = ""
     """The text that follows the title below a strip, if there is room."""
+    failure: str = Rim.NO_QUORUM.label
+    """The legend's words for the ranges that lack a quorum."""
 
 
 class RingPane(Widget):
@@ -161,24 +163,31 @@ class RingPane(Widget):
 
     def _legend(self, width: int) -> tuple[Text, Text]:
         picture = self._frame_picture
-        states = {Rim.MOVING if picture.moving else Rim.OK, Rim.DEGRADED, Rim.NO_QUORUM}
         return (
             side_legend(picture.sides)
             if picture.sides and not picture.use_symbols
             else owner_legend(
                 picture.node_indexes, picture.offline, width, use_symbols=picture.use_symbols
             ),
-            rim_legend(states, use_symbols=picture.use_symbols, title=f"rim {picture.rim_side}"),
+            self._rim_legend(set(self._rim_pixels), width),
+        )
+
+    def _rim_legend(self, states: Collection[Rim], width: int) -> Text:
+        picture = self._frame_picture
+        return rim_legend(
+            states,
+            width,
+            use_symbols=picture.use_symbols,
+            failure=picture.failure,
+            side=picture.rim_side,
         )
 
     def _caption_row(self, width: int) -> list[Segment]:
         """Return as much of the caption as fits in one row, then the legend if there is room."""
         picture = self._frame_picture
-        states = {self._rim(position) for position in ring_strip(width)} - {Rim.OK}
-        title = f"rim {picture.rim_side}" if picture.rim_side else ""
-        legend = rim_legend(states, use_symbols=picture.use_symbols, title=title)
+        legend = self._rim_legend(set(self._rim_pixels) - {Rim.OK}, width // 2)
         # In a network partition, the rim cannot be read without knowing which side it describes.
-        reserved = legend.cell_len if title and 2 * legend.cell_len <= width else 0
+        reserved = legend.cell_len if picture.rim_side else 0
         segments, remaining = list[Segment](), width - reserved
         heading = f"{RING_TITLE}, {RING_CAPTION}"
         name, *others = picture.overlay.caption or ((heading, DIM), (picture.key_hint, DIM))

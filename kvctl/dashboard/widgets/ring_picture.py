@@ -15,7 +15,6 @@ from kvctl.dashboard.widgets.glyphs import (
     BAD,
     COUNTED,
     DIM,
-    NOT_COUNTED,
     OK,
     UNREACHABLE,
     WARN,
@@ -26,6 +25,7 @@ from kvctl.dashboard.widgets.glyphs import (
 )
 from kvctl.dashboard.widgets.node_rows import full_name
 from kvctl.dashboard.widgets.request_rows import OUTCOME_STYLES, format_replicas
+from kvctl.dashboard.widgets.ring_legend import describe_failure
 from kvctl.dashboard.widgets.ring_pane import Label, Line, RingOverlay, RingPicture
 from kvctl.text.width import clip
 
@@ -80,6 +80,7 @@ def ring_picture(context: RenderContext, selected: str, located_key: str) -> Rin
         context.side_names,
         context.side_name(selected),
         "(v: vnodes)",
+        describe_failure(context.availability(selected)),
     )
 
 
@@ -112,7 +113,7 @@ def ring_labels(
         else:
             side = context.side_names.get(name)
             style = side_color(side) if side and mark is None else style
-            text = (f"{side}:" if side else "") + text + ("" if mark is None else mark.symbol)
+            text = text if mark is None else text + mark.symbol
         emphasis = "bold underline" if name == selected else "bold"
         labels.append(Label(arcs[name], text, f"{emphasis} {style}"))
     return tuple(labels)
@@ -149,11 +150,10 @@ def operation_lines(operation: OperationObservation) -> tuple[tuple[str, str], .
 
 def operation_marks(operation: OperationObservation) -> dict[str, Mark]:
     """Map each node involved in a request to its mark."""
-    marks = {node: Mark(NOT_COUNTED, DIM) for node in operation.asked}
+    marks = {node: Mark("", DIM) for node in operation.asked}
     marks |= {node: Mark(COUNTED, OK) for node in operation.answered}
     marks |= {
-        node: Mark(marks[node].symbol if node in marks else NOT_COUNTED, WARN)
-        for node in operation.hinted
+        node: Mark(marks[node].symbol if node in marks else "", WARN) for node in operation.hinted
     }
     absent = (*operation.hinted.values(), *operation.missing)
     return marks | {node: Mark(UNREACHABLE, BAD, is_reached=False) for node in absent}

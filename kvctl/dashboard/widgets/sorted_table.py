@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from itertools import accumulate
 from typing import ClassVar
 
 from textual.binding import Binding, BindingType
@@ -94,7 +93,7 @@ class SortedTable(FixedTable):
 
     def action_sort(self) -> None:
         """Sort by the next titled column, or restore the original order after the last one."""
-        visible = (col for col, width in zip(self.columns, self.widths, strict=True) if width)
+        visible = (col for col, span in zip(self.columns, self.spans, strict=True) if span.width)
         choices = ["", *(column.title for column in visible if column.title)]
         index = choices.index(self.sorted_by) if self.sorted_by in choices else 0
         self._sort(choices[(index + 1) % len(choices)])
@@ -111,7 +110,7 @@ class SortedTable(FixedTable):
     def on_click(self, event: Click) -> None:
         """Sort by the clicked heading, or reverse the order on a second click."""
         x, y = event.get_content_offset_capture(self)
-        ends = accumulate(width + 1 if width else 0 for width in self.widths)
+        ends = (span.end + span.gap for span in self.spans)
         x += self.scroll_offset.x
         clicked = (col for col, end in zip(self.columns, ends, strict=True) if x < end)
         column = next(clicked, None) if y == 0 else None

@@ -47,7 +47,7 @@ from kvctl.dashboard.widgets.convergence_text import (
     repair_remedy,
     with_remedy,
 )
-from kvctl.dashboard.widgets.divergent_text import NOT_MET
+from kvctl.dashboard.widgets.divergent_text import DIVERGED
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM, OK, THICK_LINE, WARN
 from kvctl.dashboard.widgets.node_rows import format_count, format_onset, name_color
 from kvctl.dashboard.widgets.repair_bar import (
@@ -197,7 +197,7 @@ class ConflictSummary(SummaryPane):
         )
         line.append(f"{_clip(conflict.key, width // 4)}  ", "bold")
         if conflict.is_divergent:
-            line.append(f"({NOT_MET})  ", WARN)
+            line.append(f"({DIVERGED})  ", WARN)
         return line + Text(" | ").join(versions)
 
     def box_lines(self, context: RenderContext, width: int, height: int) -> list[Text]:
@@ -215,7 +215,7 @@ class ConflictSummary(SummaryPane):
         has_spare_line = sum(len(item.versions) for item in listed) < room
         lines = _conflict_lines(context, listed, width, with_gaps=has_spare_line)
         if len(lines) > room:
-            noun = f"versions ({NOT_MET})" if listed[0].is_divergent else "siblings"
+            noun = f"versions ({DIVERGED})" if listed[0].is_divergent else "siblings"
             more = Text(f"and {len(lines) - room + 1} more {noun}", DIM)
             lines[max(1, room - 1) :] = [more]
         if problem:
@@ -239,7 +239,7 @@ def _conflict_lines(
     for conflict in conflicts:
         key, written_ms = _clip(conflict.key, width // 3), last_written_ms(conflict)
         age = format_onset(Onset(written_ms) if written_ms else None, context.now_ms)
-        labels = [key, f"({NOT_MET})"] if conflict.is_divergent else [key]
+        labels = [key, f"({DIVERGED})"] if conflict.is_divergent else [key]
         for label, version in zip(chain(labels, repeat("")), conflict.versions, strict=False):
             clock = _version_text(context, version, width // 2, with_gaps=with_gaps)
             value = Text(summarize_value(version))

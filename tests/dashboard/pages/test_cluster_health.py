@@ -56,6 +56,7 @@ def test_ring_shows_ownership_in_node_colors_and_dead_nodes_in_gray(size: tuple[
 
     async def scenario(dashboard: Dashboard) -> None:
         pane, dead = dashboard.app.query_one(RingPane), ()
+        labels = {Rim.DEGRADED: "degraded", Rim.NO_QUORUM: "cannot read"}
         for down, rim in (((), set()), (("n2",), {Rim.DEGRADED}), (("n3",), {Rim.NO_QUORUM})):
             await dashboard.observe(*(no_response(name, NOW_MS) for name in down))
             colors = pixel_colors(pane)
@@ -65,7 +66,7 @@ def test_ring_shows_ownership_in_node_colors_and_dead_nodes_in_gray(size: tuple[
             assert bool(colors[OFFLINE]) == bool(dead)
             drawn = "".join(pane.render_line(y).text for y in range(pane.size.height))
             assert sorted(re.findall(r"○ (n\d)", drawn)) == list(dead)
-            assert all(colors[state.color] and state.label in dashboard.text for state in rim)
+            assert all(colors[state.color] and labels[state] in dashboard.text for state in rim)
             if not down:
                 assert first / (sum(others) / len(others)) == pytest.approx(2, rel=0.15)
                 assert not colors[Rim.DEGRADED.color] and not colors[Rim.NO_QUORUM.color]

@@ -31,12 +31,12 @@ def test_a_divergent_key_is_marked_and_cannot_be_resolved() -> None:
     report = DivergentKeys(NOW_MS, (BASKET,), ranges_pending=7, unread=("n3",))
 
     async def scenario(dashboard: Dashboard) -> None:
-        assert "basket  (not met)  n1:2 [b]bread" in dashboard.text
+        assert "basket  (diverged)  n1:2 [b]bread" in dashboard.text
         await dashboard.press("3")
         await dashboard.look_up()
         assert "n1:2     n1,n2    [b]bread" in dashboard.text and "t keep" not in dashboard.text
         page = dashboard.app.page
-        assert [row.cells[2].text for row in page.table.rows] == ["not met", "2"]
+        assert [row.cells[2].text for row in page.table.rows] == ["diverged", "2"]
         assert page.query_one("#siblings").border_title == "concurrent versions"
         unwrapped = " ".join(dashboard.text.split())
         assert "7 ranges" in unwrapped and "n3 could not be read" in unwrapped
@@ -68,7 +68,7 @@ def test_the_lab_lists_versions_that_a_partition_separates_but_not_those_in_flig
 
     async def scenario(lab: Dashboard) -> None:
         await lab.press("3")
-        await lab.until(lambda: "2 concurrent versions have not met" in lab.text)
+        await lab.until(lambda: "no node holds both concurrent versions" in lab.text)
         await lab.press("I")
         await lab.look_up()
         assert lab.app.page.key == "cart" and "concurrent" in lab.text

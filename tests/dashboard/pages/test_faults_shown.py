@@ -55,7 +55,8 @@ def test_partitioned_nodes_are_up_and_marked_with_their_side(size: tuple[int, in
         for key, side, broken in (("home", "B", 64 - unreadable), ("end", "A", unreadable)):
             await dashboard.press(key)
             health = dashboard.app.query_one(RingPane).picture.health
-            assert f"rim {side} " in dashboard.text and health.count(RangeHealth.BROKEN) == broken
+            assert health.count(RangeHealth.BROKEN) == broken
+            assert f"side {side} cannot read  " in dashboard.text, "writes still have a quorum"
 
     run_dashboard(scenario, *all_up(), *PARTITION, size=size)
 

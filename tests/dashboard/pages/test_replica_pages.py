@@ -53,7 +53,7 @@ def test_hints_page_pushes_holds_and_releases_and_estimates_drain_time() -> None
 def test_table_sorts_by_the_o_key_and_by_heading_clicks() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         table = dashboard.app.query_one("#nodes", SortedTable)
-        x = sum(width + 1 for width in table.widths[:5]) + 2
+        x = table.spans[5].start + 2
         await dashboard.pilot.click("#nodes", offset=(x, 1))
         for keys, heading, order in (
             ((), " KEYS▼ ", "n4 n1 n2 n3 n5"),  # Descending first.
@@ -84,3 +84,14 @@ def test_table_sorts_by_the_o_key_and_by_heading_clicks() -> None:
 )
 def test_cells_sort_by_value_instead_of_by_text(cells: list[str]) -> None:
     assert sorted(values := [sort_value(cell) for cell in cells]) == values
+
+
+@pytest.mark.slow
+def test_undo_does_not_end_a_pause_of_hint_delivery_that_began_elsewhere() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.play(
+            (":hints hold", ("hold_hints", True), "paused hint delivery"),
+            ("U", None, "nothing to undo"),
+        )
+
+    run_dashboard(scenario, *busy_cluster(), hint_queue_response(3000, held=True))

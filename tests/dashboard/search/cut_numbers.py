@@ -64,9 +64,8 @@ def _cut_cells(table: FixedTable, reader: _ScreenReader) -> Iterator[tuple[str, 
     rows = table.rows[table.scroll_offset.y :][: content.height]
     for y, row in enumerate(rows, content.y + 1):
         x = content.x - table.scroll_offset.x
-        for width, cell in zip(table.widths, row.cells, strict=False):
-            shown = reader.read(Region(x, y, width, 1).intersection(visible))
-            x += width + 1 if width else 0
+        for span, cell in zip(table.spans, row.cells, strict=False):
+            shown = reader.read(Region(x + span.start, y, span.width, 1).intersection(visible))
             if shown is not None and _MARKS.isdisjoint(shown):
                 intended = stabilize_width(cell.text).strip()
                 if shown != intended and _NUMBER.search(intended):

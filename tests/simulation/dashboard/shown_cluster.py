@@ -10,7 +10,6 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from itertools import accumulate, pairwise
 from unittest import mock
 
 from msgspec.structs import replace
@@ -182,7 +181,7 @@ def read_table(dashboard: Dashboard, selector: str) -> list[Cells]:
     table = dashboard.app.page.query_one(selector, FixedTable)
     if not table.rows:
         return []
-    spans = list(pairwise(accumulate((width + 1 for width in table.widths if width), initial=0)))
+    spans = [(span.start, span.end + span.gap) for span in table.spans if span.width]
     lines = (table.render_line(y).text for y in range(len(table.rows) + 1))
     headings, *rows = ([line[start:end].strip() for start, end in spans] for line in lines)
     return [dict(zip(headings, row, strict=True)) for row in rows]

@@ -1,0 +1,58 @@
+"""Tests for the widths of a table's columns, and the gaps between them."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl.dashboard.pages import conflicts, hints, load
+from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, Column, column_spans
+from kvctl.dashboard.widgets.pair_rows import PAIR_COLUMNS
+from kvctl.dashboard.widgets.request_rows import OPERATION_COLUMNS
+from kvctl.text.width import fit_to_width
+
+COLUMNS = st.builds(
+    Column,
+    st.sampled_from(("A", "TITLE")),
+    st.integers(1, 12),
+    st.booleans(),
+    st.integers(0, 30),
+    st.booleans(),
+)
+
+
+@given(st.lists(COLUMNS, min_size=1, max_size=8).map(tuple), st.integers(0, 120))
+def test_gaps_use_the_spare_room_but_never_cost_a_column(
+    columns: tuple[Column, ...], table_width: int
+) -> None:
+    spans = column_spans(columns, table_width)
+    shown = [(column, span) for column, span in zip(columns, spans, strict=True) if span.width]
+    room = table_width - SCROLLBAR_WIDTH
+    needed = sum(column.width + 1 for column, _ in shown)
+    gaps = [right.start - left.end for (_, left), (_, right) in pairwise(shown)]
+
+    assert all(span.width >= column.width for column, span in shown)
+    assert sum(span.width + span.gap for span in spans) <= max(room, needed)
+    assert set(gaps) <= ({2} if needed + len(gaps) <= room else {1, 2})
+    if sum(column.width + 1 for column in columns) <= room:
+        assert len(shown) == len(columns)
+
+
+@pytest.mark.parametrize("table_width", [80, 118, 138])
+@pytest.mark.parametrize(
+    "columns",
+    [conflicts.COLUMNS, hints.COLUMNS, load.COLUMNS, PAIR_COLUMNS, OPERATION_COLUMNS],
+    ids=["conflicts", "hints", "load", "merkle", "requests"],
+)
+def test_no_two_headings_read_as_one(columns: tuple[Column, ...], table_width: int) -> None:
+    spans = column_spans(columns, table_width)
+    shown = [(column, span) for column, span in zip(columns, spans, strict=True) if span.width]
+    header = "".join(
+        fit_to_width(column.title, span.width, right=column.right) + " " * span.gap
+        for column, span in shown
+    )
+    headings = [text.strip() for text in header.split("  ") if text.strip()]
+    assert headings == [column.title for column, _ in shown if column.title]
