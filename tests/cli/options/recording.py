@@ -45,7 +45,7 @@ _ENGINE_RESULTS = {
     **dict.fromkeys(("flush", "compact", "salvage"), _STORAGE),
     **dict.fromkeys(("hints", "hold_hints", "deliver_hints"), _HINTS),
     **dict.fromkeys(("begin_comparison", "begin_repair", "finish_healing"), None),
-    **dict.fromkeys(("change_settings", "reset", "wait"), None),
+    **dict.fromkeys(("change_settings", "reset", "reveal_faults", "wait"), None),
     "compare": _DIFFERENCE,
     "faults": (),
     "has_last_copies": False,

@@ -247,6 +247,7 @@ def _fault_rows() -> Iterator[Row]:
         ("clock n1 --skew 2s", clock, {"skew_ms": 2000}),
     ):
         yield row(command, "--for 9s", _injects(links, **effect, for_s=9))
+        yield row(command, "--hidden", _injects(links, **effect, hidden=True))
 
     for command, cut in (
         ("partition n1 n2", (("n1", "n2"), ("n2", "n1"))),
@@ -271,7 +272,8 @@ def _fault_rows() -> Iterator[Row]:
     yield row("disk n1", "--full", _injects(disk, disk_full=True))
     yield row("disk n1", "--delay 20ms", _injects(disk, disk_delay_ms=20))
 
-    yield row("faults", "", called("engine.faults"))
+    yield row("faults", "", called("engine.faults"), not_called("engine.reveal_faults"))
+    yield row("faults", "--reveal", called("engine.reveal_faults"))
     yield row("heal f2", "", called("engine.heal", fault_id="f2"))
     yield row("reset", "", called("engine.heal", fault_id=""), not_called("engine.reset"))
     yield row("reset", "--purge", called("engine.reset"), called("engine.up"))

@@ -24,7 +24,7 @@ def lab():
     return LabEngine(Run(parse_settings([])))
 
 
-@pytest.mark.parametrize("option", ["skip", "first", "duplicate", "delay_ms", "for_s"])
+@pytest.mark.parametrize("option", ["skip", "first", "duplicate", "delay_ms", "for_s", "hidden"])
 def test_the_lab_rejects_an_option_instead_of_cutting_the_link(lab, option):
     with pytest.raises(UnsupportedError, match=option):
         lab.inject_fault(LINK, WithNewOption(drop=True, **{option: 1}))
@@ -34,7 +34,7 @@ def test_the_lab_rejects_an_option_instead_of_cutting_the_link(lab, option):
     assert len(lab.faults()) == 1
 
 
-@pytest.mark.parametrize("option", ["skip", "first", "duplicate", "loss", "skew_ms"])
+@pytest.mark.parametrize("option", ["skip", "first", "duplicate", "loss", "skew_ms", "hidden"])
 def test_cassandra_rejects_an_option_that_its_proxy_lacks(lab, option):
     network = ProxiedNetwork(MagicMock(config=lab.config))
     with pytest.raises(UnsupportedError, match=option):

@@ -301,3 +301,34 @@ def test_skew_does_not_change_when_a_fault_expires(tmp_path: Path, skew_ms: int)
 def test_skew_that_expired_while_the_node_was_down_never_applies(tmp_path: Path) -> None:
     write_fault_file(tmp_path / FAULTS_FILE, host_fault("f1", skew_ms=500, expires_ms=0))
     assert Rig(tmp_path).clock.ahead_ms == 0
+
+
+HIDDEN_CUT = {**CUT, "hidden": True, "injected_ms": 7}
+
+
+def test_a_hidden_fault_has_one_event_when_it_is_revealed_and_none_before(tmp_path: Path) -> None:
+    first = Rig(tmp_path)
+    first.set(HIDDEN_CUT)
+    restarted = Rig(tmp_path)
+    restarted.set({**HIDDEN_CUT, "links": [["n1", "n2"], ["n1", "n4"]]})
+    restarted.set(SLOW)
+    assert [fields["fault"] for _, fields in (*first.events, *restarted.events)] == ["f2"]
+    listed = restarted.control.on_list_command(NoArguments(), restarted.at(0))
+    assert [[fault.id for fault in part] for part in (listed.faults, listed.hidden)] == [
+        ["f2"],
+        ["f1"],
+    ]
+
+    restarted.faults.plan_delivery("n2", [1])
+    restarted.set({**CUT, "links": [["n1", "n2"], ["n1", "n4"]]})
+    [(kind, fields)] = restarted.events[1:]
+    assert (kind, fields["links"], fields["injected_ms"]) == ("fault_set", ["n1>n2", "n1>n4"], 7)
+
+
+def test_a_link_that_a_hidden_fault_still_cuts_is_not_reported_as_healed(tmp_path: Path) -> None:
+    rig = Rig(tmp_path)
+    rig.set(HIDDEN_CUT)
+    rig.set({**CUT, "id": "f2"})
+    rig.control.on_lift_command(LiftRequest("f2"), rig.at(0))
+    rig.tick()
+    assert rig.healed == []

@@ -112,3 +112,21 @@ def test_link_faults_do_not_affect_clients(cluster: Cluster, pair: Pair) -> None
         [parse_fault(fault(link, drop=True)) for link in (("n1", "n2"), ("n2", "n1"))]
     )
     assert_served(cluster.client(), pair.served["n1"], 5)
+
+
+@pytest.mark.parametrize("hidden", [False, True])
+def test_the_snapshot_counts_the_effects_of_visible_faults_only(pair: Pair, hidden: bool) -> None:
+    pair.n1.faults.activate([parse_fault(fault(delay_ms=100, hidden=hidden))])
+    pair.n2.faults.activate([parse_fault(fault(("n2", "n1"), drop=True, hidden=hidden))])
+    pair.send("n1", 1)
+    pair.send("n2", 2)
+    assert [side.faults.reports()[0].hits for side in (pair.n1, pair.n2)] == [1, 1]
+    slow, cut = pair.n1.snapshot(), pair.n2.snapshot()
+    figures = (
+        slow.faults,
+        slow.delayed_frames,
+        slow.delayed_bytes,
+        cut.cut_peers,
+        cut.peers.dropped,
+    )
+    assert [bool(figure) for figure in figures] == [not hidden] * len(figures)
