@@ -145,8 +145,15 @@ class ReplyHandler(Dispatcher):
         if failed.has_value and isinstance(pending, PendingGet):
             pending.has_stale_value = True
         if is_retryable(failed):
-            if pending.refusal is not None and self.router.is_remote(pending.node or ""):
-                failed = pending.refusal  # A remote node's rejection is less informative.
+            if pending.refusal is not None and (
+                self.router.is_remote(pending.node or "")
+                or (
+                    failed.cause == FailureCause.DEADLINE_EXCEEDED
+                    and failed.kind == pending.refusal.kind
+                )
+            ):
+                # A remote node's rejection says less, as does that of a retry that ran out of time.
+                failed = pending.refusal
             if _may_try_another_node(pending) and self.router.has_untried_node(pending):
                 assert pending.node is not None
                 pending.refusal = failed

@@ -24,6 +24,7 @@ from kvctl.schemas.cluster import BeliefDocument, GossipDocument
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, summarize_list
+from kvctl_node.membership.bypass import can_bypass
 from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
@@ -98,13 +99,14 @@ def gossip(
     if explain:
         suspicions = read_suspicion_events(run.builtin().directory, document.views)
         details = partial(_explain_suspicion, run.engine.status(timeout_s=1.0), suspicions)
-        uses_fallbacks = config.quorum.mode == "sloppy" and len(config.nodes) > config.quorum.n
+        quorum, is_sloppy = config.quorum, config.quorum.mode == "sloppy"
         explanation = explain_gossip(
             document,
             window_ms(config.timing.suspect_after_ms, len(config.nodes)),
             silent,
             details,
-            uses_fallbacks=uses_fallbacks,
+            uses_fallbacks=is_sloppy and len(config.nodes) > quorum.n,
+            may_bypass=can_bypass(len(config.nodes), quorum.n, quorum.w, is_sloppy=is_sloppy),
         )
         run.out.explain(explanation)
     _note_lateness(run, document)

@@ -160,7 +160,7 @@ def _note_bypassed(run: Invocation, placements: Sequence[PlaceDocument]) -> None
                 fallbacks[slot.primary].add(slot.node)
     for name, nodes in sorted(fallbacks.items()):
         late = lateness.nodes.get(name)
-        cause = describe_late_node(name, late) if late else f"{name} is a straggler"
+        cause = describe_late_node(name, late) if late else f"{name} is too late"
         run.out.note_if_table(f"{cause}; requests bypass it, and use {', '.join(sorted(nodes))}")
 
 

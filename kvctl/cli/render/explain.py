@@ -201,6 +201,19 @@ def explain_ring(document: RingDocument, n: int, limits: Sequence[str] = ()) -> 
     )
 
 
+def _explain_late_peers(*, may_bypass: bool) -> Iterator[str]:
+    yield "The time after `late` is the round trip to that peer, or the duration of its commits."
+    yield (
+        "A peer is late if two round trips to it may exceed the replica timeout, and too late if "
+        "even one may."
+    )
+    if may_bypass:
+        yield (
+            "Requests bypass a node only if its disk is too late, or it finds all of its own peers "
+            "too late."
+        )
+
+
 def explain_gossip(
     document: GossipDocument,
     suspect_after_ms: int,
@@ -208,18 +221,19 @@ def explain_gossip(
     details: Callable[[Sequence[str], Sequence[str]], Iterable[str]] = lambda *_: (),
     *,
     uses_fallbacks: bool = True,
+    may_bypass: bool = True,
 ) -> Iterator[str]:
     """Explain the suspect and down states, and list the nodes that are in them.
 
     `silent` names the nodes that did not respond to this command. `details(members, viewers)`
     explains when and why the viewers marked those members. `uses_fallbacks` is true if fallback
-    nodes can replace a replica that is down.
+    nodes can replace a replica that is down, and `may_bypass` if they can replace a slow one.
     """
     window = format_duration(suspect_after_ms / 1000)
     yield "Each node increments its own heartbeat and gossips the latest heartbeats of its peers."
     yield "Each row shows the cluster as one node sees it, which may differ from the actual state."
     yield (
-        "The time shown after a peer's state is the age of that peer's last heartbeat, but at most "
+        "The time after `suspect` or `down` is the age of that peer's last heartbeat, but at most "
         "the time since the row's node started or resumed."
     )
     yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
@@ -233,12 +247,7 @@ def explain_gossip(
     )
     yield "A single broken link is therefore not enough to mark a node down."
     if any(view.pace for row in document.views.values() for view in row.values()):
-        yield "A peer is late if two round trips to it may exceed the replica timeout."
-        if uses_fallbacks:
-            yield (
-                "If even one may, it is too late. Requests bypass it only if it is a straggler: "
-                "its disk is too late, or it finds all of its own peers too late."
-            )
+        yield from _explain_late_peers(may_bypass=may_bypass)
     suspicions = group_suspicions(document)
     for (state, viewers), members in suspicions.items():
         verb = "considers" if len(viewers) == 1 else "consider"

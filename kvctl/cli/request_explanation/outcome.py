@@ -165,7 +165,7 @@ def _advise_fast_write(evidence: Evidence, facts: RequestFacts) -> Iterator[str]
     """Suggest how to make a plain put faster, if it had to wait for R replicas and R > W."""
     reads, writes = find_tally(facts, "read"), find_tally(facts, "write")
     is_plain_put = evidence.operation == "write" and facts.is_overwrite
-    if not is_plain_put or reads is None or writes is None:
+    if not is_plain_put or reads is None or writes is None or writes.awaited:
         return
     r, w = reads.groups[0].needed, writes.groups[0].needed
     if r > w:

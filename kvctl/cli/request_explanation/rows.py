@@ -170,7 +170,7 @@ def _describe_doubt(facts: RequestFacts, node: str, exchange: Exchange) -> str:
     """Say why a response that is not authoritative cannot count toward R."""
     if node not in facts.primaries and not exchange.content:
         return "only a primary replica can confirm that a key is absent"
-    return "it is catching up or its record is corrupt, so it cannot count toward R"
+    return "it is rebuilding or its record is corrupt, so it cannot count toward R"
 
 
 def _describe_repair(evidence: Evidence, repair: Exchange) -> str:

@@ -15,6 +15,10 @@ from collections.abc import Collection, Sequence
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.membership.bypass import find_avoided, find_awaited, is_current
+from kvctl_node.membership.pace import Pace
+from kvctl_node.membership.slow_nodes import SlowNodes
+from kvctl_node.protocol.peer_messages import Lag
+from kvctl_node.protocol.request_facts import BYPASSED, AwaitReason
 
 
 def add_awaited(
@@ -28,19 +32,31 @@ def add_awaited(
     )
     if count == 1 and not read_plan.groups and (not reads or _may_read_alone(here, primaries)):
         return plan
-    is_bypassing = False
+    avoided: Sequence[str] = ()
     if read_plan.fallbacks and slow.bypassable:
         preference = ring.preference_list(partition)
         unreachable = {*liveness.peers} - liveness.reachable
         avoided = find_avoided(preference, unreachable, read_plan.by_node, ring.dc_by_node)
-        is_bypassing = bool(_in_counted_dcs(here, read_plan, avoided))
+        avoided = _in_counted_dcs(here, read_plan, avoided)
+    is_bypassing = bool(avoided)
     awaited = find_awaited(here.name, primaries, slow, ring.dc_by_node, is_bypassing=is_bypassing)
     if not awaited:
         return plan
     read_plan = read_plan._replace(
-        awaited=awaited, is_bypassing=is_bypassing, awaited_must_store=is_bypassing and not reads
+        awaited=awaited,
+        await_reason=_find_reason(avoided, primaries, slow),
+        awaited_must_store=is_bypassing and not reads,
     )
     return plan._replace(read_subplan=read_plan) if plan.read_subplan else read_plan
+
+
+def _find_reason(avoided: Sequence[str], primaries: Sequence[str], slow: SlowNodes) -> AwaitReason:
+    if avoided:
+        return AwaitReason(BYPASSED, tuple(sorted(avoided)))
+    lagging = slow.lagging.intersection(primaries)
+    if catching_up := lagging - slow.stragglers:
+        return AwaitReason(Lag.CATCHING_UP.label, tuple(sorted(catching_up)))
+    return AwaitReason(Pace.TOO_LATE.label, tuple(sorted(lagging)))
 
 
 def _in_counted_dcs(

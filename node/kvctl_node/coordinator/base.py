@@ -248,6 +248,7 @@ class RequestCoordinator(ABC):
             unreachable=sorted({*plan.unreachable, *unreachable} - {*plan.by_node, *plan.bypassed}),
             timed_out=self.timed_out,
             bypassed=sorted({*plan.bypassed} - {*plan.by_node}),
+            await_reason=plan.read_plan.await_reason,
             transitional=sorted(here.ring.transitional),
             old_and_new=here.ring.old_and_new(subject.partition),
         )

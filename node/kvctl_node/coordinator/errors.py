@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.protocol.client_messages import FailureCause
+from kvctl_node.protocol.request_facts import BYPASSED
 
 UNREACHABLE_HINT: Final = (
     "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
@@ -85,7 +86,7 @@ def describe_shortfall(
         _describe_count(quorum, group, wording, not_awaited)
         for group in quorum.groups
         if group.count_members([*quorum.acked, *not_awaited]) < group.needed
-    ] or [_describe_awaited(quorum, plan)]
+    ] or [_describe_awaited(quorum, plan, pending if timed_out else quorum.failed)]
     empty = [
         node
         for node, has_record in quorum.inconclusive.items()
@@ -112,12 +113,15 @@ def describe_shortfall(
     )
 
 
-def _describe_awaited(quorum: Quorum, plan: ReplicaPlan) -> str:
-    """Explain why a request that had enough replies needed more (`membership.bypass`)."""
-    needed = ", ".join(sorted(node for node in quorum.awaited if node not in quorum.acked))
-    if plan.read_plan.is_bypassing:
-        return f"a request that bypasses a straggler also needs {needed}"
-    return f"a replica is catching up after a bypass, so the request also needs {needed}"
+def _describe_awaited(quorum: Quorum, plan: ReplicaPlan, missing: Sequence[str]) -> str:
+    """Explain why a request that had enough replies also needed some of the `missing` nodes."""
+    needed = ", ".join(sorted(node for node in quorum.awaited if node in missing))
+    if (reason := plan.read_plan.await_reason) is None:
+        return "too few replicas responded"
+    nodes, verb = ", ".join(reason.nodes), "is" if len(reason.nodes) == 1 else "are"
+    if reason.state == BYPASSED:
+        return f"a request that bypasses {nodes} also needs {needed}"
+    return f"{nodes} {verb} {reason.state} and may lack writes, so the request also needs {needed}"
 
 
 def _describe_causes(nodes_by_cause: Mapping[str, Sequence[str]]) -> str:

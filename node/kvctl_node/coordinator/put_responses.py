@@ -203,6 +203,8 @@ def note_sufficient_w(
     is_per_dc = bool(writes.groups[0].dc)
     if not is_plain_put or is_retry or is_per_dc or reads.is_reached:
         return failure
+    if writes.awaited:  # Every kind of write waits for these primaries.
+        return failure
     responsive = {*reads.acked, *reads.inconclusive, *writes.acked}
     if not timed_out and not writes.acked:
         # The read failed early, so the nodes that it did not wait for are presumed responsive.

@@ -5,6 +5,8 @@ These checks run before any work is done, so their failures are definite: nothin
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from kvctl_node.causality.backup_restore import has_data_types, restored_bytes_max
 from kvctl_node.causality.crdt import INTEGER_MAX, INTEGER_MIN
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
@@ -195,6 +197,15 @@ def deadline_exceeded(request: AnyRequest, now: Instant) -> Failed:
         "retry; the node may have stalled, or the client and node clocks may differ",
         now.wall_ms,
         cause=FailureCause.DEADLINE_EXCEEDED,
+    )
+
+
+def expired_in_transit(failed: Failed, forwarder: str, target: str) -> Failed:
+    """Reword `deadline_exceeded` for a request that was still valid when it was forwarded."""
+    return replace(
+        failed,
+        message=f"{forwarder} forwarded the request to {target}, but {failed.message}",
+        hint=f"retry, or run `kvctl status` to check whether {forwarder} or {target} is late",
     )
 
 

@@ -16,6 +16,9 @@ from kvctl_node.protocol.admin_messages import AdminCommand
 VALUE_PREVIEW_BYTES = 24
 """The facts keep this much of each plain value, and one more byte if it is longer."""
 
+BYPASSED = "bypassed"
+"""The `AwaitReason.state` of the nodes that a request bypasses."""
+
 Step = Literal["read", "write", "repair", "prepare", "accept"]
 
 
@@ -70,6 +73,15 @@ class Tally(msgspec.Struct, frozen=True):
         return all(len(group.counted) >= group.needed for group in self.groups)
 
 
+class AwaitReason(msgspec.Struct, frozen=True):
+    """The nodes because of which a request waits for more replicas than its quorum."""
+
+    state: str
+    """`bypassed` if the request bypasses them. Otherwise, they are primaries that may lack a write,
+    because they are `catching up` or still `too late`."""
+    nodes: tuple[str, ...]
+
+
 class RequestFacts(msgspec.Struct, kw_only=True):
     """One coordinator's attempt at a request."""
 
@@ -94,6 +106,8 @@ class RequestFacts(msgspec.Struct, kw_only=True):
     """Whether the coordinator responded because its deadline had passed."""
     bypassed: list[str] = []
     """The reachable primaries that the coordinator left out because they are too late."""
+    await_reason: AwaitReason | None = None
+    """Why the tallies have `awaited` nodes. None if they have none, or up to release 0.19.0."""
     transitional: list[str] = []
     """The members that are joining or leaving."""
     old_and_new: tuple[tuple[str, ...], tuple[str, ...]] | None = None

@@ -139,7 +139,7 @@ def test_where_names_a_straggler_whose_measurements_do_not_make_it_late() -> Non
     engine = cluster()
     primary = nodes_of(engine, "k")[0]
     measuring(engine, **{primary: replace(STRAGGLER, round_trip_ms=None)})
-    assert f"{primary} is a straggler; " in kvctl(engine, "where", "k").stderr
+    assert f"{primary} is too late; " in kvctl(engine, "where", "k").stderr
 
 
 def test_where_lists_the_fallback_nodes_of_all_keys_except_linearizable_ones() -> None:
@@ -180,14 +180,15 @@ def test_where_does_not_bypass_the_only_replica_in_a_data_center() -> None:
 
 
 @pytest.mark.parametrize(("state", "is_late"), [({}, False), ({"n2": LATE}, True)])
-@pytest.mark.parametrize("mode", ["sloppy", "strict"])
+@pytest.mark.parametrize("setting", ["mode=sloppy", "mode=strict", "w=1"])
 def test_gossip_explains_lateness_and_bypasses_only_where_they_apply(
-    monkeypatch: pytest.MonkeyPatch, mode: str, state: dict[str, PeerSnapshot], is_late: bool
+    monkeypatch: pytest.MonkeyPatch, setting: str, state: dict[str, PeerSnapshot], is_late: bool
 ) -> None:
-    measuring(engine := cluster(f"mode={mode}"), **state)
+    measuring(engine := cluster(setting), **state)
     engine.capabilities |= {Capability.EXPLAIN}
     monkeypatch.setattr(Invocation, "builtin", Mock())
     monkeypatch.setattr("kvctl.cli.commands.gossip.read_suspicion_events", Mock(return_value={}))
     text = kvctl(engine, "gossip", "--explain").stderr
     assert ("replica timeout" in text) == is_late
-    assert ("straggler" in text) == (is_late and mode == "sloppy")
+    assert ("after `late` is the round trip" in text) == is_late
+    assert ("bypass" in text) == (is_late and setting == "mode=sloppy")

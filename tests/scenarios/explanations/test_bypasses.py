@@ -23,7 +23,20 @@ def test_a_read_explains_whom_it_bypassed_and_awaited(is_bypassing: bool) -> Non
     read = cluster.read("n1")
     assert ("responding to n1 too late" in read.rows[straggler][1]) == is_bypassing
     assert (f"had to wait for {' and '.join(awaited)}," in read.prose) == is_bypassing
+    assert (f"because it bypassed {straggler}," in read.prose) == is_bypassing
     assert (f"or on fallback node {preference.fallbacks[-1]}." in read.prose) == is_bypassing
+
+
+def test_a_write_names_the_replica_that_is_catching_up() -> None:
+    cluster = BypassingCluster(4)
+    cluster.make_catching_up("n1")
+    assert "because n1 is catching up" in cluster.write("n1", "v").prose
+
+
+def test_a_straggler_that_keeps_its_place_is_not_said_to_be_catching_up() -> None:
+    cluster = BypassingCluster(4)
+    cluster.make_stragglers("n1")
+    assert "because n1 is too late" in cluster.write("n1", "v").prose
 
 
 @pytest.mark.parametrize("is_found", [False, True])

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl import ScanGaps
+from kvctl_node.coordinator.validation import RequestValidator, deadline_exceeded
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from kvctl_node.protocol.peer_messages import Lag, PingAck
 from tests.scenarios.repair.test_restore_and_second_event import join
@@ -75,7 +76,7 @@ def test_node_that_is_catching_up_does_not_batch():
 def test_replicas_that_are_catching_up_are_no_quorum_without_a_current_one():
     cluster, key = bypassed_write()
     set_links(cluster, between(PAIR, ["n3"], TOO_LATE_S))
-    with pytest.raises(UnavailableError, match=r"catching up after a bypass.* needs n3"):
+    with pytest.raises(UnavailableError, match=r"n1, n2 are catching up.* needs n3"):
         cluster.client.get(key, via="n1")
     with pytest.raises(UnavailableError, match="catching up after a bypass"):
         list(cluster.client.scan(via="n1"))
@@ -104,7 +105,7 @@ def test_write_that_bypasses_fails_if_the_last_primary_rejects_it():
     key = cluster.key_on(*names(3))
     cluster.slow_down("link", TOO_LATE_S, *PAIR)
     cluster.hosts["n3"].storage.full = True
-    with pytest.raises(IndeterminateError, match="bypasses a straggler also needs n3"):
+    with pytest.raises(IndeterminateError, match="bypasses n1, n2 also needs n3"):
         cluster.client.put(key, "v", via="n4", blind=True)
 
 
@@ -287,3 +288,27 @@ def test_increment_does_not_wait_for_a_late_primary_during_a_catch_up():
     set_links(cluster, between(["n2"], names(5), 0.7))
     assert lags(cluster) == {"n1": Lag.CATCHING_UP}
     assert cluster.client.increment(key, via="n1").total == 2
+
+
+def test_retry_that_arrives_after_the_deadline_does_not_hide_the_earlier_error(monkeypatch):
+    cluster, key = bypassed_write()
+    set_links(cluster, between(["n3"], names(5), TOO_LATE_S))
+    validate, started_ms = RequestValidator.validate, cluster.now.wall_ms
+
+    def expire_retries(validator, request, now):
+        if now.wall_ms > started_ms + 1000:
+            return replace(deadline_exceeded(request, now), wall_ms=0)
+        return validate(validator, request, now)
+
+    monkeypatch.setattr(RequestValidator, "validate", expire_retries)
+    with pytest.raises(UnavailableError, match="n1, n2 are catching up"):
+        cluster.client.get(key)
+
+
+def test_request_that_expires_while_it_is_forwarded_blames_the_link():
+    cluster = LateCluster()
+    request = cluster.get_request(cluster.key_on(*names(3)).decode())
+    set_links(cluster, between(["n4"], names(3), 0.1), 0)
+    cluster.send("n4", replace(request, deadline_ms=cluster.now.wall_ms + 20))
+    failed = cluster.await_reply(request.id)
+    assert failed.message.startswith("n4 forwarded the request") and "clock" not in failed.hint

@@ -207,3 +207,21 @@ def test_timeout_blames_the_slow_disk_of_the_coordinator():
     cluster.tap = lambda _, __, message: not isinstance(message, ReplicaGet)
     failed = cluster.get("n1", next(cluster.keys_on(*PRIMARIES)))
     assert failed.message.startswith("coordinator n1 is slow (its commits take 0.5s): read quorum")
+
+
+def test_write_that_needs_a_third_replica_suggests_no_other_kind_of_write():
+    cluster = PinnedCluster()
+    cluster.make_stragglers("n2")
+    request = cluster.put_request(next(cluster.keys_on(*PRIMARIES)), "v")
+    cluster.tap = lambda sender, *_: sender != "n3"
+    cluster.send("n1", request)
+    failed = cluster.await_reply(request.id)
+    assert "bypasses n2 also needs n3 (" in failed.message and not failed.sufficient_w
+
+
+def test_write_that_a_primary_rejects_does_not_blame_one_that_has_yet_to_reply():
+    cluster = PinnedCluster(7, n=4)
+    cluster.make_stragglers("n2")
+    cluster.hosts["n3"].storage.full = True
+    key = next(cluster.keys_on(*PRIMARIES, "n4"))
+    assert "also needs n3 (" in cluster.ask(cluster.request("put", key), silent="n4").message

@@ -38,3 +38,9 @@ def test_allow_stale_is_described_as_effective_only_where_it_applies(
 ) -> None:
     nodes = tuple(NodeSpec(name) for name in ("n1", "n2", "n3"))
     assert effect in describe_allow_stale(ClusterConfig(nodes, quorum, allow_stale=allow_stale))
+
+
+@pytest.mark.parametrize(("r", "w", "bypasses"), [(2, 2, True), (3, 1, False)])
+def test_a_bypass_is_promised_only_with_w_above_one(r: int, w: int, bypasses: bool) -> None:
+    guarantees = explain(QuorumConfig(3, r, w, mode="sloppy")).guarantees
+    assert any("also replaces" in guarantee.text for guarantee in guarantees) == bypasses
