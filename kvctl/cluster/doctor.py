@@ -25,6 +25,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle.nodes import resume_nodes, stop_nodes
 from kvctl.cluster.lifecycle.salvage import failed_on_corruption
 from kvctl.cluster.lifecycle.sidecars import (
@@ -451,10 +452,19 @@ def _disk_diagnoses(state: LockedState) -> Iterator[Diagnosis]:
             advice = f"start or resume {', '.join(silent)}, then {advice}"
         yield Diagnosis("rebuilding", node, message, advice, informational=True)
     for node, message in sorted(write_rejection_warnings(snapshots, state.config.storage).items()):
-        is_behind = has_flush_backlog(snapshots[node], state.config.storage)
-        remedy = "lower the write rate" if is_behind else "free some disk space"
+        remedy = "free some disk space"
+        if has_flush_backlog(snapshots[node], state.config.storage):
+            remedy = "lower the write rate"
+        elif ids := _disk_full_faults(state, node):
+            remedy = f"run {' and '.join(f'`kvctl -c {name} heal {fault}`' for fault in ids)}"
         advice = f"{remedy} so that writes can resume; run `kvctl -c {name} status` for details"
         yield Diagnosis("no_writes", node, message, advice)
+
+
+def _disk_full_faults(state: LockedState, node: str) -> list[str]:
+    """Return the IDs of the injected faults that fill a node's disk."""
+    faults = Network(state.directory).persisted_faults(node)
+    return [fault.id for fault in faults if fault.disk_full]
 
 
 def _corruption_diagnosis(cluster: str, node: str, snapshot: NodeSnapshot) -> Diagnosis:

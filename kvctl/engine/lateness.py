@@ -1,12 +1,15 @@
 """Which nodes and links are late, from what the nodes have measured (`membership.pace`).
 
 A node whose own links or disk are slow finds all of its peers late, so one report proves only that
-a *link* is late. A *node* is late if it reports slow commits, or if both of these hold:
+a *link* is late. A *node* is late if its disk is slow, or if both of these hold:
 
 * More than half of its observers find it late. They are the other responding nodes, except for
   those with slow commits, whose measurements include their own stalls.
 * More observers find some other node prompt. In a cluster that is slow everywhere, or that has
   only two responding nodes, no node is to blame.
+
+A disk is slow if its commits make the node late by themselves, or if they can explain a late
+round trip to or from the node. Its peers relay the duration if the node misses the poll.
 
 The node itself need not respond, since a stalled commit often makes it miss a poll. For the same
 reason, a link is blamed only if both of its ends respond. An observer that reports no pace, such as
@@ -23,7 +26,7 @@ from typing import NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from kvctl.engine.reports import ClusterStatus, NodeStatus
+from kvctl.engine.reports import ClusterStatus, NodeStatus, snapshots_of
 from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import natural_order, summarize_list
@@ -31,6 +34,9 @@ from kvctl_node.membership.pace import COMMITS_PER_WRITE, LATE_LABELS, Pace, nex
 from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
 from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
+
+QUEUED_COMMITS_MAX = 4
+"""The most commits that a probe's round trip is taken to include."""
 
 
 class LateNode(NamedTuple):
@@ -40,7 +46,7 @@ class LateNode(NamedTuple):
     round_trip_ms: int
     """The median of the observers' measurements, or the duration of the node's commits."""
     observers: tuple[str, ...]
-    """The nodes that find it late. Empty if the evidence is its own report of slow commits."""
+    """The nodes that find it late. Empty if its disk is slow."""
 
 
 class Lateness(NamedTuple):
@@ -72,13 +78,10 @@ class Lateness(NamedTuple):
 
 def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int) -> Lateness:
     """Combine the measurements in the snapshots of the responding nodes."""
-    nodes: dict[str, LateNode] = {}
+    nodes = _find_slow_disks(snapshots, replica_timeout_ms)
     reports: defaultdict[str, dict[str, PeerSnapshot]] = defaultdict(dict)
     for observer, snapshot in snapshots.items():
-        commit_ms = snapshot.commit_ms or 0
-        if pace := next_pace(Pace.PROMPT, COMMITS_PER_WRITE * commit_ms, replica_timeout_ms):
-            nodes[observer] = LateNode(pace, commit_ms, ())
-        else:
+        if observer not in nodes:
             for name, report in snapshot.peers.items():
                 reports[name][observer] = report
     prompt = {name: _count(by_observer, Pace.PROMPT) for name, by_observer in reports.items()}
@@ -102,15 +105,36 @@ def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
     return Lateness(in_order, links, stragglers, catching_up)
 
 
+def _find_slow_disks(
+    snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
+) -> dict[str, LateNode]:
+    commits_ms: dict[str, int] = {}
+    late_round_trips_ms: defaultdict[str, list[int]] = defaultdict(list)
+    for observer, snapshot in snapshots.items():
+        commits_ms[observer] = snapshot.commit_ms or 0
+        for name, report in snapshot.peers.items():
+            if name not in snapshots:
+                commits_ms[name] = max(report.commit_ms or 0, commits_ms.get(name, 0))
+        for name, round_trip_ms in _late_round_trips_ms(snapshot.peers).items():
+            late_round_trips_ms[name].append(round_trip_ms)
+            late_round_trips_ms[observer].append(round_trip_ms)
+    nodes = {}
+    for name, commit_ms in commits_ms.items():
+        pace = next_pace(Pace.PROMPT, COMMITS_PER_WRITE * commit_ms, replica_timeout_ms)
+        if pace or any(ms < QUEUED_COMMITS_MAX * commit_ms for ms in late_round_trips_ms[name]):
+            nodes[name] = LateNode(max(pace, Pace.LATE), commit_ms, ())
+    return nodes
+
+
 def _count(by_observer: Mapping[str, PeerSnapshot], pace: Pace) -> int:
     label = pace.label
     return sum(report.pace == label for report in by_observer.values())
 
 
-def _late_round_trips_ms(by_observer: Mapping[str, PeerSnapshot]) -> dict[str, int]:
+def _late_round_trips_ms(reports: Mapping[str, PeerSnapshot]) -> dict[str, int]:
     return {
-        observer: report.round_trip_ms
-        for observer, report in by_observer.items()
+        name: report.round_trip_ms
+        for name, report in reports.items()
         if report.pace in LATE_LABELS and report.round_trip_ms is not None
     }
 
@@ -131,8 +155,7 @@ def _find_late_links(
 
 def lateness_of(status: ClusterStatus, replica_timeout_ms: int) -> Lateness:
     """Return `find_lateness` for the nodes that responded to a health check."""
-    snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
-    return find_lateness(snapshots, replica_timeout_ms)
+    return find_lateness(snapshots_of(status), replica_timeout_ms)
 
 
 def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStatus:
@@ -156,9 +179,11 @@ def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
     late = lateness.nodes
     if len(late) > 1 and 2 * len(late) > node_count:
         longest = format_duration(max(node.round_trip_ms for node in late.values()) / 1000)
+        disks = [name for name, node in late.items() if not node.observers]
+        cause = f", and the disk is slow on {summarize_list(disks)}" if disks else ""
         yield (
             f"{len(late)} of {node_count} nodes are late ({summarize_list(late)}): "
-            f"they take up to {longest} to respond"
+            f"they take up to {longest} to respond{cause}"
         )
     else:
         for name, node in late.items():
@@ -175,7 +200,7 @@ def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
 def describe_late_node(name: str, node: LateNode) -> str:
     """Return a sentence such as `n2 is late: n1, n3 measure a round trip of 1.4s`."""
     duration = format_duration(node.round_trip_ms / 1000)
-    evidence = f"its commits take {duration}"
+    evidence = f"its disk is slow (commits take {duration})"
     if node.observers:
         verb = "measures" if len(node.observers) == 1 else "measure"
         evidence = f"{summarize_list(node.observers)} {verb} a round trip of {duration}"

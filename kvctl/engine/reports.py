@@ -110,6 +110,11 @@ class ClusterStatus(StatusDocument, kw_only=True):
     among = with_details
 
 
+def snapshots_of(status: ClusterStatus) -> dict[str, NodeSnapshot]:
+    """Return the snapshots of the responding nodes, by name."""
+    return {node.id: node.snapshot for node in status.nodes if node.snapshot}
+
+
 def describe_unavailable(outage: UnavailableKeyspace) -> str:
     """Return a sentence that says which requests to a keyspace fail, and why."""
     subject = f"keyspace {outage.keyspace!r} (RF {outage.replication_factor})"

@@ -98,6 +98,8 @@ class AvailabilityDocument(Document):
     """The same for writes."""
     problems: tuple[str, ...]
     """Why `--check-quorum` fails. Empty if it passes."""
+    caveats: tuple[str, ...] = ()
+    """Why the shares are only upper bounds: what is slow or lossy. Empty if nothing is."""
 
 
 class StatusDocument(Document, kw_only=True):
@@ -134,6 +136,9 @@ class StatusDocument(Document, kw_only=True):
     """The late links between nodes that have no `pace`. Present only if there are any."""
     availability: AvailabilityDocument | UnsetType = UNSET
     """Present only in `kvctl status`, for an impaired built-in cluster whose ring is known."""
+    unreachable_links: tuple[tuple[str, str], ...] | UnsetType = UNSET
+    """The `[sender, receiver]` pairs of responding nodes whose probes fail. Present only in
+    `kvctl status`, if there are any."""
 
 
 class BeliefDocument(Document, kw_only=True):

@@ -97,3 +97,5 @@ class ClusterOutlook(Document, kw_only=True):
     Keys stored on fallback nodes may still be readable, and with `allow_stale`, so may others.
     """
     sides: tuple[SideOutlook, ...]
+    caveats: tuple[str, ...] = ()
+    """Why more requests may fail than predicted: what is slow or lossy. Empty if nothing is."""

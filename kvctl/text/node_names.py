@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from kvctl_node.errors import InvalidRequestError
 
@@ -28,6 +28,7 @@ def split_list(values: str | Iterable[str] | None) -> list[str]:
 LISTED_MAX = 6
 """The maximum number of names to list individually. Longer lists use ranges."""
 _EXAMPLES = 5
+_SUBJECTS_MAX = 3
 
 
 def natural_order(name: str) -> tuple[str, int, str]:
@@ -64,6 +65,12 @@ def summarize_list(items: Iterable[str], separator: str = ", ") -> str:
     if len(listed) <= 2 * _EXAMPLES:
         return separator.join(listed)
     return f"{separator.join(listed[:_EXAMPLES])} and {len(listed) - _EXAMPLES:,} more"
+
+
+def describe_state(names: Collection[str], state: str, noun: str = "nodes") -> str:
+    """Return a clause such as `n1 is late`, `n1,n2 are late` or `4 nodes are late`."""
+    subject = format_names(names) if len(names) <= _SUBJECTS_MAX else f"{len(names)} {noun}"
+    return f"{subject} {'is' if len(names) == 1 else 'are'} {state}"
 
 
 def describe_outdated_nodes(versions: Mapping[str, str]) -> str:

@@ -101,9 +101,25 @@ def serving_nodes(view: ClusterView) -> tuple[str, ...]:
     return tuple(name for name, node in view.nodes.items() if node.answers)
 
 
+def missed_polls(view: ClusterView) -> dict[str, NodeSnapshot]:
+    """Return the last snapshot of each node that missed its poll, but is not down or paused."""
+    return {
+        name: view.nodes[name].snapshot
+        for name in view.silent
+        if view.nodes[name].process is ProcessStatus.RUNNING
+        and peer_verdict(view, name).condition is not Condition.DOWN
+    }
+
+
 def observed_lateness(view: ClusterView) -> Lateness:
-    """Return the nodes and links that are late, according to the responding nodes."""
+    """Return the nodes and links that are late, according to the nodes' reports.
+
+    A slow disk makes its node miss some polls, so the node's last report of slow commits stands.
+    """
     snapshots = {name: view.nodes[name].snapshot for name in serving_nodes(view)}
+    for name, snapshot in missed_polls(view).items():
+        if find_lateness({name: snapshot}, view.replica_timeout_ms).nodes.get(name):
+            snapshots[name] = snapshot
     return find_lateness(snapshots, view.replica_timeout_ms)
 
 

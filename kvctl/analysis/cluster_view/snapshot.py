@@ -31,6 +31,7 @@ from kvctl.analysis.cluster_view.observation import (
     OperationObservation,
     ProcessStatus,
 )
+from kvctl.analysis.cluster_view.unreachable_links import find_unreachable_links
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.engine.node_selectors import nodes_by_zone
 from kvctl.engine.status_warnings import StatusWarning
@@ -448,13 +449,19 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return {fault.id: fault for fault in merge_fault_reports(known)}
 
     @cached_property
+    def unreachable_links(self) -> tuple[Link, ...]:
+        """The directed links between responding nodes on which probes fail."""
+        snapshots = {name: node.snapshot for name, node in self.nodes.items() if node.answers}
+        return find_unreachable_links(snapshots, self.replica_timeout_ms)
+
+    @cached_property
     def lost_links(self) -> frozenset[Link]:
-        """The directed links on which a responding node has marked a responding peer down.
+        """The `unreachable_links`, and those on which a node has marked a responding peer down.
 
         These reveal a network failure whether or not an injected fault explains it.
         """
         serving = {name: node for name, node in self.nodes.items() if node.answers}
-        return frozenset(
+        return frozenset(self.unreachable_links).union(
             (peer, observer)
             for observer, node in serving.items()
             for peer, report in node.snapshot.members.items()

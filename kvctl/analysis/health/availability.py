@@ -16,10 +16,16 @@ from functools import cache, lru_cache
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import Sides, serving_nodes
+from kvctl.analysis.cluster_view.connectivity import (
+    Sides,
+    missed_polls,
+    observed_lateness,
+    serving_nodes,
+)
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.health.impairments import Impairments, loses_requests_at_random
+from kvctl.analysis.health.caveats import find_caveats, with_reasons
+from kvctl.analysis.health.impairments import Impairments
 from kvctl.analysis.health.request_model import (
     UNAVAILABLE,
     RangeAvailability,
@@ -27,7 +33,6 @@ from kvctl.analysis.health.request_model import (
     ReadAvailability,
     RequestModel,
     best_of,
-    has_stranded_coordinator,
     range_availability,
 )
 from kvctl.schemas.faults import ClusterOutlook, SideOutlook
@@ -58,19 +63,11 @@ def _availability_by_side(model: RequestModel) -> Mapping[frozenset[str], Ranges
 def ring_availability(model: RequestModel, within: frozenset[str] | None = None) -> Ranges:
     """Return each range's best availability on any side, or on the sides `within` some nodes."""
     by_side = _availability_by_side(model)
-    sides = [by_side[side] for side in by_side if within is None or side <= within]
+    sides = [by_side[side] for side in by_side if within is None or side & within]
     return (
         tuple(map(cache(best_of), zip(*sides, strict=True)))
         or (UNAVAILABLE,) * model.ring.partitions
     )
-
-
-@lru_cache(maxsize=8)
-def describe_sporadic_failures(model: RequestModel) -> str:
-    """Say why requests can fail although their ranges have quorums, or return "" if none can."""
-    if loses_requests_at_random(model.impairments.faults):
-        return "requests can fail at random"
-    return "some writes time out" if has_stranded_coordinator(model) else ""
 
 
 def _side_outlook(model: RequestModel, nodes: frozenset[str], ranges: Ranges) -> SideOutlook:
@@ -135,6 +132,7 @@ def request_model(
         (*view.faults.values(), *faults),
         view.lost_links,
         view.replica_timeout_ms,
+        {name: last for name, last in missed_polls(view).items() if name not in without},
     )
     model = RequestModel(
         view.ring,
@@ -145,6 +143,14 @@ def request_model(
         allow_stale=view.allow_stale,
     )
     return model.for_linearizable_keys() if "" in view.linearizable else model
+
+
+def view_caveats(view: ClusterView, faults: Iterable[LinkFault] = ()) -> tuple[str, ...]:
+    """Return the caveats of a prediction for the cluster in `view`, with additional `faults`."""
+    all_faults = (*view.faults.values(), *(replace(fault, id="this fault") for fault in faults))
+    return find_caveats(
+        all_faults, observed_lateness(view), serving_nodes(view), missed_polls(view)
+    )
 
 
 def predict_availability(
@@ -160,9 +166,11 @@ def predicted_keys(linearizable: Sequence[str]) -> str:
     return "plain keys" if linearizable and "" not in linearizable else "keys"
 
 
-def describe_exclusions(linearizable: Sequence[str], quorum: QuorumConfig) -> list[str]:
-    """Return a sentence each about the keys and the writes that predictions do not cover."""
-    sentences = []
+def describe_exclusions(
+    linearizable: Sequence[str], quorum: QuorumConfig, caveats: Sequence[str] = ()
+) -> list[str]:
+    """Return a sentence each about the failures, keys and writes that a preview does not cover."""
+    sentences = [f"{with_reasons('This is an upper bound', caveats)}."] if caveats else []
     if predicted_keys(linearizable) != "keys":
         sentences.append(
             "This excludes linearizable keys, which need a majority of their replicas."
@@ -197,12 +205,14 @@ def describe_lost_quorums(after: ClusterOutlook) -> list[str]:
     ]
 
 
-def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
+def describe_availability(
+    sides: Mapping[str, Ranges], noun: str, *, is_exact: bool = True
+) -> list[str]:
     """Return four versions of a clause about the failing requests, longest first.
 
     Return an empty list if no request fails or is stale. `sides` maps the letter of each side of a
     network partition to the ranges as that side sees them. Without a partition, its only key is "".
-    `noun` is the word for what the ranges contain.
+    `noun` is the word for what the ranges contain. The shares are upper bounds unless `is_exact`.
     """
     shares = {
         verb: [format_share(sum(map(is_served, ranges)), len(ranges)) for ranges in sides.values()]
@@ -213,17 +223,16 @@ def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
     failing = {verb: values for verb, values in shares.items() if set(values) != {"100%"}}
     stale = _describe_stale_share(sides, noun)
     if not failing:
-        available = f"all {noun} are available"
-        return (
-            [f"{available}, but {stale}", stale, stale, "some reads may be stale"] if stale else []
-        )
+        longest = f"all {noun} are available, but {stale}" if is_exact else stale
+        return [longest, stale, stale, "some reads may be stale"] if stale else []
     subjects = [f"side {letter}" if letter else "clients" for letter in sides]
     brief_subjects = [letter or "clients" for letter in sides]
     clauses, brief_clauses = [], []
     for verb, values in failing.items():
+        bounds = [share if is_exact or share == "0%" else f"at most {share}" for share in values]
         brief_verb = "use" if verb == _BOTH_REQUESTS else verb
-        clauses.append(_describe_shares(subjects, verb, values, noun))
-        brief_clauses.append(_describe_shares(brief_subjects, brief_verb, values, noun))
+        clauses.append(_describe_shares(subjects, verb, bounds, noun))
+        brief_clauses.append(_describe_shares(brief_subjects, brief_verb, bounds, noun))
     text = "; ".join(clauses)
     unaffected = "".join(f"; all {verb}s have a quorum" for verb in shares if verb not in failing)
     brief = "; ".join(brief_clauses)
@@ -234,7 +243,7 @@ def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
         return [f"{text}; {stale}", *(f"{clause}; reads may be stale" for clause in shorter)]
     is_total = all(item == UNAVAILABLE for ranges in sides.values() for item in ranges)
     shortest = f"{'all' if is_total else 'some'} {noun} are unavailable"
-    return [text + unaffected, text, brief, shortest]
+    return [text + unaffected if is_exact else text, text, brief, shortest]
 
 
 def _describe_stale_share(sides: Mapping[str, Ranges], noun: str) -> str:

@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import pairwise, permutations
+from itertools import pairwise, permutations, product
 
 from msgspec.structs import replace
 
@@ -34,12 +34,14 @@ CLIENT_TIMEOUT_MS = 5000
 _REQUEST_MESSAGES = ("", "put", "put-ack", "get", "get-reply")
 
 
-def loses_requests_at_random(faults: Iterable[LinkFault]) -> bool:
-    """Return whether a fault loses some requests but not all, which no prediction covers."""
-    return any(
-        0 < fault.loss < 1 and fault.messages in _REQUEST_MESSAGES and not fault.first
-        for fault in faults
-    )
+def unusable_links(snapshots: Mapping[str, NodeSnapshot], peers: Collection[str]) -> set[Link]:
+    """Return the links to `peers` on which the responding nodes send no requests."""
+    return {
+        (name, peer)
+        for name, node in snapshots.items()
+        for peer in peers
+        if peer != name and not (peer in node.peers and node.peers[peer].reachable)
+    }
 
 
 @dataclass(frozen=True)
@@ -47,7 +49,7 @@ class Impairments:
     """The state of a cluster's nodes and links. It is hashable, so predictions can be cached."""
 
     serving: tuple[str, ...]
-    """The nodes that respond."""
+    """The nodes that respond to kvctl or to a peer."""
     cut: frozenset[Link] = frozenset()
     """The links that are broken, in addition to those that `faults` cut."""
     faults: tuple[LinkFault, ...] = ()
@@ -67,14 +69,21 @@ class Impairments:
         faults: Iterable[LinkFault],
         cut: frozenset[Link],
         replica_timeout_ms: int,
+        silent: Mapping[str, NodeSnapshot] = {},
     ) -> Impairments:
-        """Combine the snapshots of the responding nodes with the active faults."""
+        """Combine the snapshots of the responding nodes with the active faults.
+
+        The `silent` nodes are running, but missed the poll. They serve the peers that reach them.
+        """
+        lost = unusable_links(snapshots, silent)
+        reached = {peer for name, peer in product(snapshots, silent) if (name, peer) not in lost}
+        snapshots = {**snapshots, **{name: silent[name] for name in silent if name in reached}}
         lasting = tuple(replace(fault, hits=0) for fault in faults if not fault.first)
         full = {name for fault in lasting if fault.disk_full for name in fault.nodes or ()}
         nodes = snapshots.items()
         return cls(
             tuple(snapshots),
-            cut,
+            cut | lost,
             lasting,
             rebuilding_ranges(snapshots),
             frozenset(name for name, node in nodes if name in full or not node.accepts_writes),

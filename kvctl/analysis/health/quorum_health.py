@@ -7,8 +7,8 @@ instead applies `request_model` to the state that the nodes report, as the dashb
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from dataclasses import replace
-from itertools import permutations
 from typing import NamedTuple
 
 from msgspec import structs
@@ -18,18 +18,20 @@ from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_availability,
-    describe_sporadic_failures,
     format_share,
     predicted_keys,
     ring_availability,
 )
-from kvctl.analysis.health.impairments import CLIENT_TIMEOUT_MS, Impairments
+from kvctl.analysis.health.caveats import find_caveats, with_reasons
+from kvctl.analysis.health.impairments import CLIENT_TIMEOUT_MS, Impairments, unusable_links
 from kvctl.analysis.health.request_model import RequestModel
-from kvctl.engine.reports import ClusterStatus
+from kvctl.engine.lateness import lateness_of
+from kvctl.engine.reports import UNRESPONSIVE, ClusterStatus, snapshots_of
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names, summarize_list
 from kvctl_node.config import ClusterConfig
-from kvctl_node.protocol.link_fault import CLIENT
+from kvctl_node.protocol.link_fault import CLIENT, Link
+from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.topology.active_ring import ActiveRing
 
 
@@ -42,54 +44,77 @@ class QuorumHealth(NamedTuple):
     """The shares of the token ranges with a read quorum and with a write quorum, if known."""
     summary: str = ""
     """A sentence on the keys that clients can use, or "" if that is not known."""
+    caveats: tuple[str, ...] = ()
+    """The reasons why the shares are only upper bounds."""
 
 
 def is_impaired(status: ClusterStatus) -> bool:
     """Return whether the status shows anything that could make requests fail."""
-    snapshots = (node.snapshot for node in status.nodes if node.snapshot)
     return (
         not status.healthy
-        or bool(status.in_force)
+        or bool(status.in_force or status.late_links or status.unreachable_links)
+        or any(node.pace for node in status.nodes)
         or any(
-            node.state != "ok" or node.clock_disputed or not node.accepts_writes
-            for node in snapshots
+            node.state != "ok"
+            or node.clock_disputed
+            or not node.accepts_writes
+            or any(peer.lag for peer in node.peers.values())
+            for node in snapshots_of(status).values()
         )
     )
 
 
-def check_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing) -> QuorumHealth:
-    """Predict which requests can succeed, and describe each kind that cannot."""
-    model = RequestModel(
+def status_model(
+    status: ClusterStatus, config: ClusterConfig, ring: ActiveRing, cut: Iterable[Link]
+) -> RequestModel:
+    """Return the model of the plain keys, with the links in `cut` broken."""
+    impairments = Impairments.from_reports(
+        snapshots_of(status),
+        status.in_force,
+        frozenset(cut),
+        config.timing.replica_timeout_ms,
+        _missed_polls(status),
+    )
+    quorum = with_data_centers(status.quorum, config.centers, config.level)
+    return RequestModel(
         ring.map,
-        with_data_centers(status.quorum, config.centers, config.level),
-        _impairments(status, config),
+        quorum,
+        impairments,
         transitional=ring.transitional,
         allow_stale=config.allow_stale,
     )
+
+
+def status_caveats(status: ClusterStatus, config: ClusterConfig) -> tuple[str, ...]:
+    lateness = lateness_of(status, config.timing.replica_timeout_ms)
+    return find_caveats(status.in_force, lateness, snapshots_of(status), _missed_polls(status))
+
+
+def check_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing) -> QuorumHealth:
+    """Predict which requests can succeed, and describe each kind that cannot."""
+    snapshots = snapshots_of(status)
+    model = status_model(status, config, ring, unusable_links(snapshots, snapshots))
     problems = _missing_quorums(model, config) + _corruption_risks(status, model, config)
     if "" in config.linearizable:
         model = model.for_linearizable_keys()
-    noun = predicted_keys(config.linearizable)
-    summary = _describe_losses(model, noun) or describe_sporadic_failures(model)
-    if not (summary or problems or status.split):
+    caveats = status_caveats(status, config)
+    summary = _describe_losses(model, predicted_keys(config.linearizable), is_exact=not caveats)
+    if caveats:
+        bound = f"{summary}; more requests may fail" if summary else "requests may fail"
+        summary = with_reasons(bound, caveats)
+    elif not (summary or problems or status.split):
         summary = "all keys are available"
     outlook = cluster_outlook(model)
     readable, writable = (
         1 - lost / outlook.partitions for lost in (outlook.no_read, outlook.no_write)
     )
-    return QuorumHealth(tuple(problems), (readable, writable), summary)
+    return QuorumHealth(tuple(problems), (readable, writable), summary, caveats)
 
 
-def _impairments(status: ClusterStatus, config: ClusterConfig) -> Impairments:
-    snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
-    lost = frozenset(
-        (node, peer)
-        for node, peer in permutations(snapshots, 2)
-        if not (peer in snapshots[node].peers and snapshots[node].peers[peer].reachable)
-    )
-    return Impairments.from_reports(
-        snapshots, status.in_force, lost, config.timing.replica_timeout_ms
-    )
+def _missed_polls(status: ClusterStatus) -> dict[str, NodeSnapshot]:
+    """Return the best-case snapshot for each running node that did not respond."""
+    silent = (node.id for node in status.nodes if node.state == UNRESPONSIVE)
+    return dict.fromkeys(silent, NodeSnapshot(commit_ms=0))
 
 
 def _missing_quorums(model: RequestModel, config: ClusterConfig) -> list[str]:
@@ -130,9 +155,7 @@ def _corruption_risks(
     status: ClusterStatus, model: RequestModel, config: ClusterConfig
 ) -> list[str]:
     """Return a sentence if corrupt SSTables may have cost some keys their read quorum."""
-    corrupt = [
-        node.id for node in status.nodes if node.snapshot and node.snapshot.storage.corrupt_sstables
-    ]
+    corrupt = [name for name, node in snapshots_of(status).items() if node.storage.corrupt_sstables]
     if not corrupt:
         return []
     # A node does not know which keys a corrupt SSTable held, so they could be in any range.
@@ -157,7 +180,7 @@ def _count_failing_ranges(model: RequestModel, config: ClusterConfig) -> dict[st
     return failing
 
 
-def _describe_losses(model: RequestModel, noun: str) -> str:
+def _describe_losses(model: RequestModel, noun: str, *, is_exact: bool) -> str:
     """Return the dashboard's sentence on failing or stale requests, or "" if there are none."""
     state = model.impairments
     cuts = (link for fault in state.faults if fault.cuts for link in fault.node_links)
@@ -165,4 +188,4 @@ def _describe_losses(model: RequestModel, noun: str) -> str:
     sides = {"": ring_availability(model)}
     if len(groups) > 1:
         sides = {format_names(group): ring_availability(model, group) for group in groups}
-    return next(iter(describe_availability(sides, noun)), "")
+    return next(iter(describe_availability(sides, noun, is_exact=is_exact)), "")

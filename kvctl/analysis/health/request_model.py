@@ -138,17 +138,6 @@ def range_availability(
         yield results[key]
 
 
-def has_stranded_coordinator(model: RequestModel) -> bool:
-    """Return whether some writes time out on a primary, although another could serve them.
-
-    Such a primary has late peers, but no better connected one to which it could redirect a client.
-    """
-    if not model.impairments.late:
-        return False
-    partitions = {owners: index for index, owners in enumerate(model.ring.owners)}
-    return any(_Range(model, index).has_stranded_coordinator for index in partitions.values())
-
-
 class _Range:
     """The requests for one token range."""
 
@@ -199,22 +188,6 @@ class _Range:
         if self._model.has_stale_reads and self._has_serving_primary(through):
             results.append(RangeAvailability(RangeHealth.BROKEN, ReadAvailability.STALE))
         return best_of(results) if results else UNAVAILABLE
-
-    @property
-    def has_stranded_coordinator(self) -> bool:
-        state = self._state
-        prompt_peers = {
-            name: len(state.reach[name].difference(state.late.get(name, ())))
-            for name in self._primaries
-            if name in state.open_to_clients and name not in state.late.get(name, ())
-        }
-        return any(
-            count == max(prompt_peers[peer] for peer in self._near(name, prompt_peers)) > 1
-            and name in state.late
-            and name not in state.read_only
-            and not self._can_write(name)
-            for name, count in prompt_peers.items()
-        )
 
     def _has_serving_primary(self, through: Collection[str]) -> bool:
         serving = self._state.open_to_clients

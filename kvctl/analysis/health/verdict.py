@@ -8,18 +8,18 @@ from typing import Literal, NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import observed_lateness
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.unreachable_links import describe_unreachable_links
 from kvctl.analysis.health.availability import (
     Ranges,
     describe_availability,
-    describe_sporadic_failures,
     predicted_keys,
-    request_model,
+    view_caveats,
 )
+from kvctl.analysis.health.caveats import fault_caveats
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import format_names
+from kvctl.text.node_names import describe_state, format_names
 from kvctl.text.plural import pluralize
 
-NAMES_MAX = 3
 ROUTINE_STATES = ("rebuilding", "joining", "leaving")
 """The states of a responding node that end without the user's intervention."""
 _CLUSTER = ""
@@ -47,19 +47,23 @@ def verdict(
 
     failures = []
     if keyspaces:
-        failures.append(_describe_state(keyspaces, "unavailable", noun="keyspaces"))
+        failures.append(describe_state(keyspaces, "unavailable", noun="keyspaces"))
     if len(sides) > 1:
         failures.append(_PARTITION)
-    failures += [_describe_state(names, state) for state, names in failed_states.items()]
+    failures += [describe_state(names, state) for state, names in failed_states.items()]
     failures += [_describe_warning(names, text) for text, names in warnings.items()]
 
     notices = _describe_lateness(view, except_for={*chain(*failed_states.values())})
-    notices += [_describe_state(names, state) for state, names in routine_states.items()]
-    has_unnamed_faults = view.faults and len(sides) == 1
-    faults = [pluralize(len(view.faults), "active fault")] if has_unnamed_faults else []
+    notices += [describe_state(names, state) for state, names in routine_states.items()]
+    faults = list(fault_caveats(view.faults.values()))
+    if len(sides) == 1:  # Otherwise, the partition accounts for the cuts.
+        notices += describe_unreachable_links(view.unreachable_links)
+        if unnamed := len(view.faults) - len(faults):
+            faults.append(pluralize(unnamed, "other fault" if faults else "active fault"))
 
-    problems = failures + notices
-    losses = describe_availability(sides, noun)
+    caveats = view_caveats(view)
+    problems = failures + notices or ([] if faults else list(caveats))
+    losses = describe_availability(sides, noun, is_exact=not caveats)
     if not (problems or faults or losses):
         count = len(view.nodes)
         return Verdict("ok", [f"all {count} nodes are up" if count > 1 else "the node is up"])
@@ -67,12 +71,8 @@ def verdict(
         effects = losses
     elif warnings or keyspaces or "corrupt" in failed_states:
         effects = [""]  # Requests may fail even though every range has its quorums.
-    elif (
-        view.faults
-        and (model := request_model(view))
-        and (sporadic := describe_sporadic_failures(model))
-    ):
-        effects = [sporadic]
+    elif caveats:
+        effects = ["requests may fail"]
     else:
         effects = [f"all {noun} are available"]
     versions = _versions(problems, faults, effects)
@@ -84,7 +84,7 @@ def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[s
     lateness, clauses = observed_lateness(view), []
     if names := [name for name in lateness.nodes if name not in except_for]:
         longest_ms = max(lateness.nodes[name].round_trip_ms for name in names)
-        clauses.append(_describe_state(names, f"late ({format_duration(longest_ms / 1000)})"))
+        clauses.append(describe_state(names, f"late ({format_duration(longest_ms / 1000)})"))
     if links := lateness.links:
         subject = f"{len(links)} links are" if len(links) > 1 else f"{'<>'.join(min(links))} is"
         clauses.append(f"{subject} late ({format_duration(max(links.values()) / 1000)})")
@@ -154,12 +154,6 @@ def _group(texts: Mapping[str, str]) -> dict[str, list[str]]:
         if text:
             groups.setdefault(text, []).append(name)
     return groups
-
-
-def _describe_state(names: Sequence[str], state: str, noun: str = "nodes") -> str:
-    subject = format_names(names) if len(names) <= NAMES_MAX else f"{len(names)} {noun}"
-    verb = "is" if len(names) == 1 else "are"
-    return f"{subject} {verb} {state}"
 
 
 def _describe_warning(names: Sequence[str], text: str) -> str:

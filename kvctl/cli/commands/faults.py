@@ -12,14 +12,14 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.cluster_view.unreachable_links import find_unreachable_links
 from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_exclusions,
     describe_side,
     uses_r_and_w,
 )
-from kvctl.analysis.health.impairments import Impairments
+from kvctl.analysis.health.quorum_health import status_caveats, status_model
 from kvctl.analysis.health.quorum_summary import describe_quorum
 from kvctl.analysis.health.request_model import RequestModel
 from kvctl.cli.context import Invocation
@@ -35,7 +35,7 @@ from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.faults import FaultOptions, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import expand_selectors, node_groups
-from kvctl.engine.reports import DEAD, PAUSED, STOPPED
+from kvctl.engine.reports import DEAD, PAUSED, STOPPED, snapshots_of
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.command_hints import kvctl_command
@@ -401,30 +401,18 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     """
     config, engine = run.engine.config, run.engine
     status = engine.status(timeout_s=run.request_timeout_s)
-    with run.builtin().admin_client() as admin:
-        running = [node.id for node in status.nodes if node.keys is not None]
-        snapshots = admin.connections.query_status(running, timeout_s=run.request_timeout_s)
-    impairments = Impairments.from_reports(
-        snapshots, engine.faults(), frozenset(links), config.timing.replica_timeout_ms
-    )
     with run.connect_builtin() as client:
         ring = PartitionedRing.from_description(config, fetch_description(client)).active
-    dc_by_node = {spec.name: spec.dc for spec in config.nodes}
-    quorum = with_data_centers(status.quorum, dc_by_node, config.level)
-    model = RequestModel(
-        ring.map,
-        quorum,
-        impairments,
-        transitional=ring.transitional,
-        allow_stale=config.allow_stale,
-    )
+    unreachable = find_unreachable_links(snapshots_of(status), config.timing.replica_timeout_ms)
+    model = status_model(status, config, ring, (*links, *unreachable))
+    quorum, caveats = model.quorum, status_caveats(status, config)
     if "" in config.linearizable:  # The empty prefix makes every key linearizable.
         model = model.for_linearizable_keys()
-    outlook = cluster_outlook(model)
+    outlook = msgspec.structs.replace(cluster_outlook(model), caveats=caveats)
     rows = [(describe_side(side),) for side in outlook.sides]
     title = f"{describe_quorum(quorum, ring.map, config.linearizable)}; dry run, no links were cut"
     run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
-    exclusions = describe_exclusions(config.linearizable, quorum)
+    exclusions = describe_exclusions(config.linearizable, quorum, caveats)
     waits = describe_waits(quorum) if uses_r_and_w(config.linearizable, quorum) else []
     for sentence in (*exclusions, *waits, *_explain_outlook(outlook, model)):
         run.out.note(sentence)

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Iterable
 from typing import Annotated
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from kvctl.analysis.cluster_view.connectivity import connected_groups
+from kvctl.analysis.cluster_view.unreachable_links import (
+    describe_unreachable_links,
+    find_unreachable_links,
+)
 from kvctl.analysis.health.quorum_health import QuorumHealth, check_quorums, is_impaired
 from kvctl.analysis.health.quorum_summary import describe_sizes
 from kvctl.cli.context import Invocation
@@ -21,12 +27,19 @@ from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.lateness import describe_lateness, lateness_of
-from kvctl.engine.reports import JOINING, LEAVING, UP, ClusterStatus, describe_unavailable
+from kvctl.engine.reports import (
+    JOINING,
+    LEAVING,
+    UP,
+    ClusterStatus,
+    describe_unavailable,
+    snapshots_of,
+)
 from kvctl.engine.status_warnings import merge_blocked, status_warnings
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import AvailabilityDocument, StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
-from kvctl.text.node_names import summarize_list
+from kvctl.text.node_names import describe_state, summarize_list
 from kvctl.text.slow_motion import HOW_TO_END, slow_motion_note
 from kvctl_node.errors import StoreError, UnavailableError
 
@@ -40,7 +53,9 @@ def status(
     run: Invocation,
     *,
     watch: Annotated[bool, "Refresh every second until you press Ctrl-C."] = False,
-    check: Annotated[bool, "Exit with code 1 if a node is not up or the cluster is split."] = False,
+    check: Annotated[
+        bool, "Exit with code 1 if a node is not up or the membership is split."
+    ] = False,
     check_quorum: Annotated[
         bool, "Exit with code 1 unless reads and writes of every key can reach their quorums."
     ] = False,
@@ -52,11 +67,14 @@ def status(
     joining or leaving. KEYS counts the keys that a node stores as a primary replica or fallback
     node. A narrow terminal omits minor columns, which `-o plain` always has.
 
-    Injected faults, full disks and late nodes or links are reported below the table, but the
-    affected nodes still count as up. If a node is not up or is impaired, or a fault is active, the
-    last lines say which keys clients can read and write. --check-quorum turns that into the exit
-    code, so it tolerates the loss of nodes that no quorum needs. On Cassandra, a warning names each
-    keyspace that has no quorum for some of its keys.
+    Injected faults, full disks, late nodes and failed links are reported below the table, but the
+    affected nodes still count as up. A network partition alone therefore passes --check, which
+    fails on a split membership: nodes that disagree about who belongs to the cluster.
+
+    If anything is wrong, the last lines predict which keys clients can read and write. That is only
+    an upper bound while anything is slow or lossy. --check-quorum turns the prediction into the
+    exit code, so it tolerates the loss of nodes that no quorum needs. On Cassandra, a warning names
+    each keyspace that has no quorum for some of its keys.
 
     Examples:
       kvctl status                                    one row per node
@@ -67,21 +85,56 @@ def status(
     exit_code_is_result = (check or check_quorum) and not watch
     run.out.ignore_broken_pipe = exit_code_is_result
     run.engine.inspect_keyspace(keyspace)
+    should_warn = watch and (check or check_quorum)
     while True:
-        status = run.engine.status(timeout_s=_timeout_s(run))
+        status = _poll(run)
         health = _check_quorums(run, status, is_check=check_quorum)
         if watch:
             run.out.clear_screen()
         _show(run, status, health, is_default_keyspace=keyspace is None)
-        for problem in health.problems:
-            (run.out.warn if check_quorum else run.out.note)(problem)
-        if health.summary and is_impaired(status):
-            run.out.note(health.summary)
+        _show_availability(run, health, is_check=check_quorum)
         if not watch:
             lacks_quorum = check_quorum and bool(health.problems or status.unavailable)
             is_unhealthy = check and not status.healthy
+            if is_unhealthy and not run.out.is_json:
+                run.out.note(f"--check failed: {_describe_unhealthy(status)}")
             return ExitCode.NO if lacks_quorum or is_unhealthy else ExitCode.DONE
+        if should_warn:
+            run.out.warn(
+                "--watch runs until you press Ctrl-C, so a check cannot set the exit code",
+                hint="omit --watch to use --check or --check-quorum",
+            )
+            # Repeat the warning only if the next refresh erases it.
+            should_warn = run.out.is_terminal and run.out.format is OutputFormat.TABLE
         time.sleep(WATCH_INTERVAL_S)
+
+
+def _poll(run: Invocation) -> ClusterStatus:
+    status = run.engine.status(timeout_s=_timeout_s(run))
+    timeout_ms = run.engine.config.timing.replica_timeout_ms
+    links = find_unreachable_links(snapshots_of(status), timeout_ms)
+    return replace(status, unreachable_links=links or UNSET)
+
+
+def _describe_unhealthy(status: ClusterStatus) -> str:
+    """Return why `--check` fails."""
+    by_state: defaultdict[str, list[str]] = defaultdict(list)
+    for node in status.nodes:
+        is_blocked = node.snapshot and node.snapshot.blocked
+        by_state["blocked by a force-removal" if is_blocked else node.state].append(node.id)
+    reasons = [describe_state(names, state) for state, names in by_state.items() if state != UP]
+    if status.split:
+        reasons.append("the membership is split")
+    return "; ".join(reasons)
+
+
+def _show_availability(run: Invocation, health: QuorumHealth, *, is_check: bool) -> None:
+    if run.out.is_json and health.shares is not None:
+        return  # The document has it all.
+    for problem in health.problems:
+        (run.out.warn if is_check else run.out.note)(problem)
+    if health.summary:
+        run.out.note(health.summary)
 
 
 def _check_quorums(run: Invocation, status: ClusterStatus, *, is_check: bool) -> QuorumHealth:
@@ -108,7 +161,8 @@ def _check_quorums(run: Invocation, status: ClusterStatus, *, is_check: bool) ->
             raise
         return QuorumHealth()  # An optional remark must not cost the user the table.
     assert isinstance(ring, PartitionedRing)
-    return check_quorums(status, run.engine.config, ring.active)
+    health = check_quorums(status, run.engine.config, ring.active)
+    return health if health.problems or is_impaired(status) else QuorumHealth()
 
 
 def _timeout_s(run: Invocation) -> float:
@@ -152,8 +206,8 @@ def _show(
     document = StatusDocument.from_report(status)
     if has_level:
         document = replace(document, level=config.level)
-    if health.shares is not None and is_impaired(status):
-        availability = AvailabilityDocument(*health.shares, health.problems)
+    if health.shares is not None:
+        availability = AvailabilityDocument(*health.shares, health.problems, health.caveats)
         document = replace(document, availability=availability)
     # A probe would wait for the nodes that do not respond, and those are reported anyway.
     should_probe = status.healthy and Capability.GATEWAY in run.engine.capabilities
@@ -177,7 +231,11 @@ def _show_notes(run: Invocation, status: ClusterStatus, failing: Iterable[str]) 
     lateness = lateness_of(status, run.engine.config.timing.replica_timeout_ms)
     for text in describe_lateness(lateness, len(status.nodes)):
         run.out.note(text)
-    snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
+    snapshots = snapshots_of(status)
+    if status.unreachable_links and not run.out.is_json:
+        is_partitioned = len(connected_groups(snapshots, frozenset(status.unreachable_links))) > 1
+        text = summarize_list(describe_unreachable_links(status.unreachable_links), "; ")
+        run.out.note(f"network partition: {text}" if is_partitioned else text)
     if holders := [name for name, snapshot in snapshots.items() if snapshot.hints_held]:
         remedy = REMEDIES[HintState.HELD]
         run.out.note(f"hint delivery is paused on {summarize_list(holders)}; {remedy}")

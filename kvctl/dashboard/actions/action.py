@@ -17,6 +17,7 @@ from kvctl.analysis.health.availability import (
     describe_consequences,
     describe_exclusions,
     request_model,
+    view_caveats,
 )
 from kvctl.engine.capabilities import Capability
 from kvctl.schemas.faults import ClusterOutlook
@@ -155,5 +156,6 @@ def recheck_confirmation(
     after = predict_quorum_loss(current, action)
     if after is None:
         return list(action.preview) or ["No range would lose a quorum."]
-    exclusions = describe_exclusions(current.linearizable, action.quorum or current.quorum)
+    caveats = view_caveats(current, action.faults)
+    exclusions = describe_exclusions(current.linearizable, action.quorum or current.quorum, caveats)
     return [*action.preview, *describe_consequences(after), *exclusions]

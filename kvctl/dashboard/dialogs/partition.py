@@ -152,7 +152,8 @@ class PartitionDialog(Dialog[Sequence[str]]):
         first, *others = losses or [Text("Every range would have a quorum on some side.")]
         quorum = describe_quorum(view.quorum, view.ring, view.linearizable)
         lines += [Text.assemble((f"{quorum}: ", DIM), first), *others]
-        exclusions = availability.describe_exclusions(view.linearizable, view.quorum)
+        caveats = availability.view_caveats(view)
+        exclusions = availability.describe_exclusions(view.linearizable, view.quorum, caveats)
         lines += [Text(line, WARN) for line in exclusions]
         letters = self.pane.letters
         sides = sorted(outlook.sides, key=lambda side: letters.get(side.nodes[0], ""))

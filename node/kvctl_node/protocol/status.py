@@ -115,6 +115,9 @@ class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     lag: str = ""
     """`straggler` if the node may bypass the peer, `catching up` if the peer reports that it may
     lack writes because of a bypass, or else ""."""
+    commit_ms: int | None = None
+    """The duration of the peer's commits, as it last reported. None if the peer is unreachable or
+    the node's release does not relay it."""
 
 
 class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import nullcontext
 
 import pytest
 from msgspec.structs import replace
@@ -12,12 +11,14 @@ from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.reports import ClusterStatus
 from kvctl.paths import cluster_directory
 from kvctl_node.config import NodeSpec
+from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.topology.cluster_map import Phase
 from tests.cli.cli_run import Command
 from tests.support import simulated_store
 from tests.support.held_change import hold_change
 from tests.support.node_statuses import node_status
 from tests.support.simulated_store import SimulatedStore
+from tests.unit.analysis.health.injected_faults import slow_disk
 
 CONFIG = replace(
     simulated_store.CONFIG,
@@ -31,21 +32,21 @@ Start = Callable[..., SimulatedStore]
 
 @pytest.fixture
 def start(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Start:
-    """A function that starts three nodes with the given settings."""
+    """A function that starts three nodes with the given faults and settings."""
 
-    def start(**settings: object) -> SimulatedStore:
+    def start(*faults: LinkFault, **settings: object) -> SimulatedStore:
         monkeypatch.setattr(simulated_store, "CONFIG", replace(CONFIG, **settings))
         store = request.getfixturevalue("simulated")
 
         def status(*_: object, **__: object) -> ClusterStatus:
-            nodes = tuple(node_status(name, keys=0) for name in store.nodes.running())
-            return ClusterStatus(cluster=CONFIG.name, quorum=CONFIG.quorum, epoch=1, nodes=nodes)
+            nodes = tuple(
+                node_status(name, snapshot=store.nodes.node(name).snapshot(store.nodes.now))
+                for name in store.nodes.running()
+            )
+            report = ClusterStatus(cluster=CONFIG.name, quorum=CONFIG.quorum, epoch=1, nodes=nodes)
+            return report.with_details(faults, ())
 
         monkeypatch.setattr(BuiltinEngine, "status", status)
-        monkeypatch.setattr(BuiltinEngine, "faults", lambda _: ())
-        monkeypatch.setattr(
-            BuiltinEngine, "admin_client", lambda _: nullcontext(store.admin_client())
-        )
         return store
 
     return start
@@ -61,6 +62,13 @@ def test_only_the_side_with_a_quorum_can_read_and_write(kvctl: Command, start: S
     predicted = sides(kvctl, "n1", "n2,n3")
     failing = {name: (side["no_reads"], side["no_writes"]) for name, side in predicted.items()}
     assert failing == {"n1": (RANGES, RANGES), "n2,n3": (0, 0)}
+
+
+def test_a_preview_beside_a_slow_disk_is_an_upper_bound(kvctl: Command, start: Start) -> None:
+    start(slow_disk("n2", 600))
+    result = kvctl("isolate", "n1", "--dry-run", "-o", "json")
+    assert result.document["caveats"] == ["f2 delays commits"]
+    assert "This is an upper bound because f2 delays commits." in result.stderr
 
 
 @pytest.mark.parametrize("allow_stale", [False, True])

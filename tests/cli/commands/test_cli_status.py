@@ -15,6 +15,7 @@ from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl.schemas.cluster import UnavailableKeyspace
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
+from tests.unit.analysis.health.injected_faults import between
 
 
 def cluster(*steps: str, nodes: int = 3) -> LabEngine:
@@ -27,6 +28,10 @@ def status(engine: LabEngine, *options: str) -> CommandResult:
 
 def availability(engine: LabEngine, *options: str) -> object:
     return status(engine, "-o", "json", *options).document(["-o", "json"]).get("availability")
+
+
+def document(readable: float, writable: float, *problems: str) -> dict[str, object]:
+    return {"readable": readable, "writable": writable, "problems": [*problems], "caveats": []}
 
 
 def with_fault(engine: LabEngine, **effect: object) -> LabEngine:
@@ -48,7 +53,7 @@ def test_a_healthy_cluster_gets_no_extra_line_or_request() -> None:
 def test_a_tolerated_failure_leaves_all_keys_available() -> None:
     engine = cluster("crash n1")
     assert status(engine).stderr == "all keys are available\n"
-    assert availability(engine) == {"readable": 1, "writable": 1, "problems": []}
+    assert availability(engine) == document(1, 1)
 
 
 def test_the_reported_shares_follow_from_the_replicas_that_are_left() -> None:
@@ -56,7 +61,7 @@ def test_the_reported_shares_follow_from_the_replicas_that_are_left() -> None:
     owners = engine.ring(timeout_s=1).partition_map.owners
     lost = sum({"n1", "n2"} <= set(replicas) for replicas in owners) / len(owners)
     problem = f"no read quorum in {lost:.0%} of the token ranges"
-    assert availability(engine) == {"readable": 1 - lost, "writable": 1, "problems": [problem]}
+    assert availability(engine) == document(1 - lost, 1, problem)
     result = status(engine)
     assert result.code == 0
     assert result.stderr.splitlines() == [
@@ -90,9 +95,8 @@ def test_linearizable_keys_are_described_apart_from_plain_ones() -> None:
 
 
 def test_no_responding_node_means_no_quorum() -> None:
-    problems = ["no quorum: no node is responding"]
     engine = cluster("crash n1", "crash n2", "crash n3")
-    assert availability(engine) == {"readable": 0, "writable": 0, "problems": problems}
+    assert availability(engine) == document(0, 0, "no quorum: no node is responding")
 
 
 def test_each_side_of_a_partition_is_described() -> None:
@@ -107,8 +111,9 @@ def test_each_side_of_a_partition_is_described() -> None:
         ({"delay_ms": 3000}, "at least 6s, and the default timeout is 5s", 1),
         ({"delay_ms": 2500}, "client links to n1,n2,n3 are too slow", 1),
         ({"drop": True}, "clients are cut off from n1,n2,n3", 1),
-        ({"delay_ms": 2000}, "all keys are available", 0),
-        ({"loss": 0.5}, "requests can fail at random", 0),
+        ({"delay_ms": 50}, "all keys are available", 0),
+        ({"delay_ms": 51}, "requests may fail because f1 delays messages", 0),
+        ({"reset": True, "first": 2}, "requests may fail because f1 loses some messages", 0),
     ],
 )
 def test_a_client_link_is_not_blamed_on_the_quorums(
@@ -150,6 +155,79 @@ def test_only_the_check_waits_longer_for_the_ring_than_for_the_nodes() -> None:
     assert timeouts_s() == [1, 1]
     assert timeouts_s("--check-quorum") == [1, 5]
     assert timeouts_s("--timeout", "3s") == [3, 3]
+
+
+def test_a_share_is_called_an_upper_bound_beside_a_slow_link() -> None:
+    engine = with_fault(cluster("crash n1", "crash n2", nodes=5), delay_ms=700)
+    summary = status(engine).stderr.splitlines()[-1]
+    assert summary.startswith("clients can read at most ") and "have a quorum" not in summary
+    assert summary.endswith("more requests may fail because f1 delays messages")
+    assert availability(engine)["caveats"] == ["f1 delays messages"]
+
+
+def after_unlisted_cut(*links: tuple[str, str]) -> LabEngine:
+    """Return five nodes that have noticed a cut of which the list of faults says nothing."""
+    run = Run(parse_settings(["partitions=16", "nodes=5"]), ())
+    run.cluster.cut.update(links)
+    run.cluster.run_for(8)
+    engine = LabEngine(run)
+    engine.faults = tuple
+    return engine
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("links", "sentence"),
+    [
+        ([("n1", "n2")], "n1 cannot reach n2"),
+        ([("n1", "n2"), ("n2", "n1")], "n1 and n2 cannot reach each other"),
+        (
+            between(["n1", "n2"], ["n3", "n4", "n5"]).links,
+            "network partition: n1,n2 and n3,n4,n5 cannot reach each other",
+        ),
+        (
+            [(name, "n1") for name in ("n2", "n3", "n4", "n5")],
+            "network partition: n2,n3,n4,n5 cannot reach n1",
+        ),
+    ],
+    ids=["one way", "both ways", "partition", "inward"],
+)
+def test_a_cut_is_described_from_the_reports_of_the_nodes(links, sentence: str) -> None:
+    engine = after_unlisted_cut(*links)
+    checked = status(engine, "--check")
+    assert (checked.code, checked.stderr.splitlines()[0]) == (0, sentence)
+    as_json = status(engine, "-o", "json")
+    assert as_json.stderr == ""
+    assert as_json.document(["-o", "json"])["unreachable_links"] == [[*link] for link in links]
+
+
+def test_a_failed_check_says_why() -> None:
+    engine = cluster("crash n1", "crash n2", "pause n3", nodes=5)
+    result = status(engine, "--check")
+    assert result.code == 1
+    assert result.stderr.splitlines()[-1] == "--check failed: n1,n2 are dead; n3 is paused"
+    assert "--check failed" not in status(engine).stderr
+    engine = cluster()
+    engine.status = Mock(return_value=replace(engine.status(timeout_s=1), split="n1 disagrees"))
+    assert "--check failed: the membership is split" in status(engine, "--check").stderr
+
+
+@pytest.mark.parametrize("check", ["--check", "--check-quorum"])
+def test_json_output_has_the_reasons_only_in_its_document(check: str) -> None:
+    result = status(cluster("crash n1", "crash n2"), check, "-o", "json")
+    assert (result.code, result.stderr) == (1, "")
+
+
+@pytest.mark.parametrize(
+    ("options", "warnings"), [((), 0), (("--check",), 1), (("--check-quorum",), 1)]
+)
+def test_watch_warns_once_that_it_ignores_a_check(
+    monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...], warnings: int
+) -> None:
+    interrupted = Mock(sleep=Mock(side_effect=[None, InvalidRequestError("interrupted")]))
+    monkeypatch.setattr("kvctl.cli.commands.status.time", interrupted)
+    result = status(cluster(), "--watch", "-o", "plain", *options)
+    assert result.stderr.count("cannot set the exit code") == warnings
 
 
 OUTAGE = UnavailableKeyspace(

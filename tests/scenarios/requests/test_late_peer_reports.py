@@ -9,12 +9,7 @@ import pytest
 
 from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.observation import NodeResponse
-from kvctl.analysis.health.availability import (
-    cluster_outlook,
-    describe_sporadic_failures,
-    request_model,
-    ring_availability,
-)
+from kvctl.analysis.health.availability import cluster_outlook, request_model, ring_availability
 from kvctl.analysis.health.impairments import Impairments
 from kvctl.analysis.health.request_model import RequestModel
 from kvctl.analysis.health.verdict import verdict
@@ -53,9 +48,9 @@ def headline(view):
     return verdict(view, node_conditions(view), sides).texts[0]
 
 
-def cluster_with_slow_links(mode, victims, others, nodes=5):
+def cluster_with_slow_links(mode, victims, others):
     """Return a cluster that has noticed slow links between two groups, and its model."""
-    cluster = LateCluster(nodes, mode)
+    cluster = LateCluster(mode=mode)
     links = between(victims, others, 1.2) | between(others, victims, 1.2)
     apply_stage(cluster, Stage(0, links))
     cluster.run_for(10)
@@ -92,10 +87,10 @@ def test_node_that_misses_the_poll_is_late_by_its_peers_reports():
     cluster = LateCluster()
     cluster.slow_down("disk", 1.5, "n2")
     snapshots = snapshots_of(cluster)
-    assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == [
-        "n2 is too late: its commits take 1.5s"
-    ]
+    expected = ["n2 is too late: its disk is slow (commits take 1.5s)"]
+    assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == expected
     del snapshots["n2"]
+    assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == expected
     assert find_lateness(snapshots, 2000).stragglers == {"n2"}
 
 
@@ -154,13 +149,13 @@ def test_a_short_header_does_not_count_the_fault_as_a_second_problem():
     view = view_of(cluster, faults=(link_fault("n2", delay_ms=700),))
     sides = {"": ring_availability(request_model(view))}
     longest, *_, shortest = verdict(view, node_conditions(view), sides).texts
-    assert "1 active fault" in longest
+    assert "f1 delays messages" in longest
     assert shortest.startswith("n2 is late") and "more" not in shortest
 
 
 def test_dashboard_promises_nothing_under_random_loss():
     view = view_of(LateCluster(), faults=(link_fault("n2", loss=0.3),))
-    assert headline(view) == "1 active fault; requests can fail at random"
+    assert headline(view) == "f1 loses some messages; requests may fail"
 
 
 @pytest.mark.parametrize("mode", ["sloppy", "strict"])
@@ -169,17 +164,11 @@ def test_dashboard_promises_nothing_under_random_loss():
     [(NAMES[:2], NAMES[2:], True), (NAMES[:1], NAMES, False), (NAMES[:1], NAMES[2:], False)],
     ids=["two groups", "straggler", "some links"],
 )
-def test_timeouts_are_predicted_only_if_no_redirect_avoids_them(mode, victims, others, fails):
-    cluster, model = cluster_with_slow_links(mode, victims, others)
+def test_puts_time_out_only_if_no_redirect_avoids_it(mode, victims, others, fails):
+    cluster, _ = cluster_with_slow_links(mode, victims, others)
     with cluster.client.batch() as batch:
         puts = [batch.put(f"k{number}", "v") for number in range(200)]
     assert any(put.error for put in puts) == fails
-    assert describe_sporadic_failures(model) == ("some writes time out" if fails else "")
-
-
-def test_timeouts_are_predicted_between_two_pairs():
-    _, model = cluster_with_slow_links("sloppy", NAMES[:2], NAMES[2:4], nodes=4)
-    assert describe_sporadic_failures(model) == "some writes time out"
 
 
 def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():

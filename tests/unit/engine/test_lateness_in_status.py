@@ -12,7 +12,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.membership.pace import Pace
 from kvctl_node.membership.slow_nodes import Slowness
 from kvctl_node.protocol.peer_messages import Lag
-from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
 from tests.support.node_statuses import node_status
 
 NODES = ("n1", "n2", "n3", "n4", "n10")
@@ -80,6 +80,18 @@ def test_nodes_with_slow_commits_are_late_on_their_own_evidence_and_in_natural_o
     assert list(nodes.items()) == [("n2", (TOO_LATE, 900, ())), ("n10", (LATE, 250, ()))]
 
 
+@pytest.mark.parametrize("ends", [("n1", "n2"), ("n2", "n1")])
+@pytest.mark.parametrize(("round_trip_ms", "is_disk"), [(450, True), (900, False)])
+def test_a_disk_is_blamed_for_a_round_trip_that_its_commits_explain(
+    ends: tuple[str, str], round_trip_ms: int, is_disk: bool
+) -> None:
+    snapshots, (observer, peer) = slow_disks(n1=5, n2=150), ends
+    snapshots[observer].peers = {peer: PeerSnapshot(pace="late", round_trip_ms=round_trip_ms)}
+    lateness = find_lateness(snapshots, TIMEOUT_MS)
+    assert lateness.nodes == ({"n2": (LATE, 150, ())} if is_disk else {})
+    assert bool(lateness.links) != is_disk
+
+
 def test_a_node_that_has_not_committed_is_prompt_under_any_timeout() -> None:
     assert not find_lateness({"n1": NodeSnapshot()}, replica_timeout_ms=1).nodes
 
@@ -109,7 +121,7 @@ def test_late_nodes_share_a_sentence_only_if_they_are_several_and_a_majority(
     snapshots = slow_disks(**dict(zip(NODES[:late], (9990, 600, 700), strict=False)))
     first, *others = describe_lateness(find_lateness(snapshots, TIMEOUT_MS), node_count)
     assert (f"{late} of {node_count} nodes" in first) == is_shared
-    assert " 9.99s" in first
+    assert " 9.99s" in first and "disk is slow" in first
     assert len(others) == (0 if is_shared else late - 1)
 
 

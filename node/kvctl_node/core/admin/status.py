@@ -112,6 +112,7 @@ def _build_peer_snapshot(liveness: PeerLiveness, peer: str, now: Instant) -> Pee
         round_trip_ms=health.round_trip_ms if is_reachable else None,
         pace=health.pace.label if is_reachable else "",
         lag=liveness.lag_of(peer).label if is_reachable else "",
+        commit_ms=round(health.commit_s * 1000) if is_reachable else None,
     )
 
 

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from kvctl.analysis.health.impairments import Impairments, loses_requests_at_random
+from kvctl.analysis.health.impairments import Impairments
 from kvctl_node.membership.pace import Pace
 from kvctl_node.membership.slow_nodes import Slowness
 from kvctl_node.protocol.link_fault import LinkFault
@@ -18,22 +16,6 @@ NODES = ("n1", "n2", "n3")
 
 def impaired_by(*faults: LinkFault, measuring: tuple[str, ...] = NODES) -> Impairments:
     return Impairments(NODES, faults=faults, measuring=frozenset(measuring))
-
-
-@pytest.mark.parametrize(
-    ("effects", "is_random"),
-    [
-        ({"loss": 0.5}, True),
-        ({"loss": 0.5, "messages": "put"}, True),
-        ({"loss": 0.5, "messages": "gossip"}, False),
-        ({"loss": 0.5, "first": 3}, False),
-        ({"loss": 1.0}, False),
-    ],
-)
-def test_only_a_lasting_partial_loss_of_requests_is_random(
-    effects: dict[str, Any], is_random: bool
-) -> None:
-    assert loses_requests_at_random([between(["n1"], NODES, **effects)]) == is_random
 
 
 @pytest.mark.parametrize(

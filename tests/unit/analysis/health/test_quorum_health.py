@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.health.quorum_health import QuorumHealth, check_quorums, is_impaired
+from kvctl.engine.lateness import with_lateness
 from kvctl.engine.reports import ClusterStatus, build_node_status
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.link_fault import CLIENT
@@ -77,6 +78,34 @@ def test_stale_reads_are_reported_but_do_not_pass_the_check() -> None:
 def test_a_split_cluster_is_not_called_available() -> None:
     assert check(status_with()).summary == "all keys are available"
     assert check(replace(status_with(), split="n1 and n2 disagree")).summary == ""
+
+
+@pytest.mark.parametrize(("is_reached", "readable"), [(True, 1.0), (False, 0.5)])
+def test_a_node_that_misses_the_poll_counts_while_its_peers_reach_it(
+    is_reached: bool, readable: float
+) -> None:
+    peers = {name: {"reachable": is_reached or name not in NAMES[:2]} for name in NAMES}
+    status = status_with(**{name: {"peers": peers} for name in NAMES})
+    silent = (build_node_status(spec, "unresponsive") for spec in SPECS[:2])
+    health = check(replace(status, nodes=(*silent, *status.nodes[2:])))
+    assert (health.shares, bool(health.problems)) == ((readable, 1.0), not is_reached)
+    assert health.caveats == ("n1,n2 are not responding to polls",)
+
+
+@pytest.mark.parametrize(
+    ("fields", "dead", "caveats"),
+    [
+        ({"lag": "catching up"}, (), ("n2 is catching up",)),
+        ({"lag": "catching up"}, ("n2",), ()),
+        ({"pace": "late", "round_trip_ms": 900}, (), ("n1<>n2 is late",)),
+    ],
+)
+def test_a_symptom_of_a_running_node_is_a_caveat_without_any_fault(
+    fields: dict[str, Any], dead: tuple[str, ...], caveats: tuple[str, ...]
+) -> None:
+    status = status_with(dead, n1={"peers": {"n2": {"reachable": True, **fields}}})
+    assert is_impaired(with_lateness(status, 2000))
+    assert check(status).caveats == caveats
 
 
 def test_cut_client_links_are_reported_along_with_a_missing_quorum() -> None:

@@ -19,7 +19,6 @@ from kvctl.analysis.health.request_model import (
     RangeHealth,
     ReadAvailability,
     RequestModel,
-    has_stranded_coordinator,
     range_availability,
 )
 from kvctl_node.config import QuorumConfig
@@ -258,32 +257,3 @@ def test_each_range_of_a_ring_gets_the_result_of_its_own_preference_list(
         expected += through(node, model._replace(ring=alone))
     assert len(set(expected)) > 1
     assert through(node, model._replace(ring=ring)) == expected
-
-
-SLOW_SPLIT = between(NAMES[:2], NAMES[2:], delay_ms=1200)
-
-
-@pytest.mark.parametrize(
-    ("model", "is_stranded"),
-    [
-        (one_range(SLOW_SPLIT), True),
-        (one_range(SLOW_SPLIT, read_only=frozenset(["n3"])), False),
-        (one_range(SLOW_SPLIT, not_coordinating=frozenset(["n3"])), False),
-        (one_range(SLOW_SPLIT, slow_disk("n3", 500)), False),
-        (one_range(between(NAMES, NAMES, delay_ms=1200)), False),
-        (one_range(losing("put", "n1", NAMES), between(["n4"], ["n5"], delay_ms=500)), False),
-    ],
-    ids=["best connected", "read-only", "closed", "slow disk", "all slow", "no late peer"],
-)
-def test_a_primary_is_stranded_if_it_accepts_a_write_that_its_late_peers_time_out(
-    model: RequestModel, is_stranded: bool
-) -> None:
-    assert has_stranded_coordinator(model) == is_stranded
-
-
-def test_a_better_connected_primary_in_another_data_center_is_no_help() -> None:
-    members = ("a1", "b1", "b2", "a2", "b3")
-    model = one_range(between(["a1", "a2"], ["b1", "b2", "b3"], delay_ms=1200), members=members)
-    assert not has_stranded_coordinator(model)
-    quorum = with_data_centers(DEFAULT_QUORUM, {name: name[0] for name in members}, "quorum")
-    assert has_stranded_coordinator(model._replace(quorum=quorum))

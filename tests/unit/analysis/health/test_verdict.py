@@ -46,7 +46,7 @@ def test_a_late_link_is_named() -> None:
     late = {"n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3000}}
     view = view_after(*all_up(), node_response("n1", BEGAN_MS + 2000, peers=late))
     severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
-    assert (severity, texts[-1]) == ("notice", "n1<>n2 is late (3s); all keys are available")
+    assert (severity, texts[-1]) == ("notice", "n1<>n2 is late (3s); requests may fail")
 
 
 def test_a_dead_node_is_a_failure_although_all_keys_are_available() -> None:
@@ -72,7 +72,7 @@ def test_a_node_that_misses_polls_is_late_if_most_peers_get_its_responses(
         no_response("n2", at_ms, ProcessStatus.RUNNING),
     )
     texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
-    assert set(texts) == {f"{expected}; all keys are available"}
+    assert set(texts) == {f"{expected}; requests may fail"}
 
 
 def test_the_shortest_verdict_tells_a_total_outage_from_a_partial_one() -> None:
@@ -107,6 +107,18 @@ def test_a_fault_is_counted_unless_a_partition_accounts_for_it() -> None:
     split = verdict(view, conditions, {"A": (AVAILABLE,), "B": (AVAILABLE,)})
     assert all("1 active fault" in text for text in whole.texts)
     assert not any("active fault" in text for text in split.texts)
+
+
+def test_a_one_way_cut_is_named_without_its_fault() -> None:
+    def waiting_for(peer: str, heard_ms: int) -> dict[str, object]:
+        return {peer: {"reachable": False, "unanswered_ms": 3000, "heard_ms": heard_ms}}
+
+    one_end = (*all_up(), node_response("n1", BEGAN_MS + 2000, peers=waiting_for("n2", 100)))
+    assert not view_after(*one_end).lost_links, "n2 may have just resumed"
+    view = view_after(*one_end, node_response("n2", BEGAN_MS + 2000, peers=waiting_for("n1", 3500)))
+    assert view.lost_links == {("n1", "n2")}
+    texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
+    assert texts[0] == "n1 cannot reach n2; all keys are available"
 
 
 def test_a_paused_node_is_not_merely_late() -> None:
