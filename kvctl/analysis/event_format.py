@@ -138,6 +138,8 @@ def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
         return event.kind, ""
     if event.kind == "was_stalled":
         return event.kind, event.node
+    if event.kind == "node_started":
+        return event.kind, str(event.generation)
     subject = event.fields.get(_SUBJECT_FIELDS.get(event.kind, ""))
     return None if subject is None else (event.kind, str(subject))
 
@@ -167,6 +169,9 @@ def describe_events(group: Sequence[NodeEvent]) -> str:
         return escape_unprintable(_describe_read_repairs(group))
     if last.kind == "was_stalled" and (len(group) > 1 or _blames_disk(last)):
         return escape_unprintable(_describe_stalls(group))
+    if last.kind == "node_started":
+        started = format_names({event.node for event in group})
+        return escape_unprintable(_describe_event(replace(last, node=started)))
     sentence = _describe_event(last)
     other_keys = {event.fields.get("key") for event in group} - {last.fields.get("key")}
     nodes = {event.node for event in group} - {last.node}
@@ -209,18 +214,20 @@ def _describe_total(group: Sequence[NodeEvent]) -> str:
 
     A queue counts at its longest for stored hints, whose last event can follow their delivery.
     """
-    queues: dict[str, int] = {}
+    queues: dict[tuple[str, str], int] = {}
     for event in group:
-        floor = queues.get(event.node, 0) if event.kind == "hint_stored" else 0
-        queues[event.node] = max(floor, integer_field(event, "queued"))
+        queue = event.node, str(event.fields.get("target"))
+        floor = queues.get(queue, 0) if event.kind == "hint_stored" else 0
+        queues[queue] = max(floor, integer_field(event, "queued"))
+    holders, targets = (format_names(set(names)) for names in zip(*queues, strict=True))
     count = sum(integer_field(event, "count") for event in group)
-    fields = {**group[-1].fields, "count": count, "queued": sum(queues.values())}
+    fields = {**group[-1].fields, "count": count, "queued": sum(queues.values()), "target": targets}
     if group[-1].kind == "hint_stored":
         writes = (integer_field(item, "writes") or integer_field(item, "count") for item in group)
         fields["writes"] = sum(writes)
         if not all("writes" in event.fields for event in group):  # Up to 0.7.0, nodes count writes.
             fields["count"] = fields.pop("writes")
-    return _describe_event(replace(group[-1], node=format_names(queues), fields=fields))
+    return _describe_event(replace(group[-1], node=holders, fields=fields))
 
 
 def integer_field(event: NodeEvent, name: str) -> int:
@@ -230,16 +237,17 @@ def integer_field(event: NodeEvent, name: str) -> int:
 
 
 def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
-    """Summarize several nodes' reports that a node is down or up."""
-    member, observers = liveness_subject(group[0]), {event.node for event in group}
+    """Summarize several reports that one or more nodes are down or up."""
+    members, observers = set(map(liveness_subject, group)), {event.node for event in group}
+    subject = f"{format_names(members)} {'is' if len(members) == 1 else 'are'}"
     if group[0].kind not in OUTAGE_KINDS:
-        return f"{member} is up  (reported by {format_names(observers)})"
+        return f"{subject} up  (reported by {format_names(observers)})"
     down = {event.node for event in group if event.kind == "member_down"}
     state = "down" if down else "suspect"
     reason = outage_reason(group)
     reporters = format_names(down or observers)
     summary = f"{state}: {reason}" if reason else state
-    return f"{member} is {summary}  (reported by {reporters})"
+    return f"{subject} {summary}  (reported by {reporters})"
 
 
 def _describe_event(event: NodeEvent) -> str:
@@ -274,3 +282,12 @@ def is_clean_background_exchange(event: NodeEvent) -> bool:
     fields = event.fields
     is_background = event.kind == "merkle_round" and fields.get("trigger") == "background"
     return is_background and fields.get("state") == "equal"
+
+
+def is_routine(event: NodeEvent) -> bool:
+    """Return True for a clean background exchange or an uneventful Merkle tree build."""
+    fields = event.fields
+    is_built = event.kind == "merkle_built"
+    return is_clean_background_exchange(event) or (
+        is_built and not fields.get("damaged") and not fields.get("drifted")
+    )

@@ -278,6 +278,11 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_harmless=True,
             endless_with=("follow",),
         ),
+        "timeline": CommandEntry(
+            "kvctl.cli.commands.timeline",
+            "Summarize incidents: their cause, detection, cost and recovery.",
+            is_harmless=True,
+        ),
         "watch": CommandEntry(
             "kvctl.cli.commands.watch",
             "Stream changes to keys as they happen.",

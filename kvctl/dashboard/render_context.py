@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import chain
 
 from kvctl.analysis.cluster_view.connectivity import (
     Sides,
@@ -17,12 +16,13 @@ from kvctl.analysis.cluster_view.connectivity import (
 from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, Condition
 from kvctl.analysis.health.availability import Ranges, request_model, ring_availability
 from kvctl.analysis.health.request_model import AVAILABLE, RangeHealth, RequestModel
+from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.interventions import Intervention
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.convergence import Convergence, convergence
 from kvctl.dashboard.model.fault_summary import lettered_sides, letters_by_node, link_problems
 from kvctl.dashboard.model.incident_marks import incident_marks
-from kvctl.dashboard.model.load_incidents import LoadIncidents, load_incidents
+from kvctl.dashboard.model.load_incidents import load_incidents
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
 from kvctl.dashboard.model.throughput_history import Window, charted_runs, choose_window
 from kvctl.dashboard.shell_commands import ShellCommands
@@ -108,18 +108,18 @@ class RenderContext:
         return estimate_rebalance(self.view)
 
     @cached_property
-    def load_incidents(self) -> LoadIncidents:
+    def load_incidents(self) -> list[Incident]:
         return load_incidents(self.view)
 
     @cached_property
     def incident_marks(self) -> list[Intervention]:
-        return incident_marks(self.view, chain(*self.load_incidents))
+        return incident_marks(self.view, self.load_incidents)
 
     @cached_property
     def load_window(self) -> Window:
         """The period that the load charts and their failure counts cover."""
         marked_ms = [mark.at_ms for mark in self.incident_marks]
-        marked_ms += [ms for incident in chain(*self.load_incidents) for ms in incident.span]
+        marked_ms += [ms for incident in self.load_incidents for ms in incident.span]
         return choose_window(self.view, marked_ms)
 
     @cached_property

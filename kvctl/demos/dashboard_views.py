@@ -27,7 +27,7 @@ COMMAND_VIEWS = {
     "gossip": "gossip",
     "inspect": "key",
     "hints": "hints",
-    "events": "timeline",
+    **dict.fromkeys(("events", "timeline"), "timeline"),
 }
 """The view for each command. Any other command leaves the view as it is."""
 

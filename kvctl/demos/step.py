@@ -34,6 +34,7 @@ RECORDED_COMMANDS = (
         "status",
         "gossip",
         "events",
+        "timeline",
         "scan",
         "bench",
     ),

@@ -64,3 +64,8 @@ def parse_rows(lines: Iterable[bytes]) -> Iterator[ClientLoad]:
     for line in lines:
         with suppress(*DECODE_ERRORS):
             yield msgspec.json.decode(line, type=ClientLoad)
+
+
+def may_have_lost_rows(path: Path) -> bool:
+    """Return whether the log has been rotated so often that its oldest rows may be gone."""
+    return path.with_name(f"{path.name}.{FILES_KEPT}").exists()

@@ -6,6 +6,7 @@ files loses no lines across restarts and rotations (`kvctl.processes.log_tail`).
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
@@ -21,6 +22,12 @@ from kvctl_node.protocol.events import NodeEvent, read_event
 STAMP_LENGTH = len("2026-01-01T00:00:00.000Z")
 MEMBERSHIP_POLL_INTERVAL_S = 1.0
 """How often a follower checks for nodes that have joined or left."""
+_KIND = re.compile(rb'"kind": ?"(\w+)"')
+
+
+def peek_kind(line: bytes) -> str:
+    """Return the kind of the event in a line without parsing the line, or "" if it has none."""
+    return match[1].decode() if (match := _KIND.search(line)) else ""
 
 
 def read_events(

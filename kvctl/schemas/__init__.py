@@ -12,6 +12,7 @@ descriptions.
 * `replication`: hints and anti-entropy repair.
 * `storage`: on-demand flushes and compactions.
 * `faults`: injected faults and predicted availability.
+* `timeline`: `kvctl timeline`.
 * `reports`: `kvctl bench`, `check` and `demo`.
 * `history`: the lines of a history that `kvctl check` records or reads.
 * `demos`: the result of a demo or scenario.

@@ -5,7 +5,7 @@ Old samples are merged rather than dropped, which keeps the totals of a long out
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import pairwise
 
 from msgspec.structs import replace
@@ -26,6 +26,24 @@ def extend_runs(runs: Mapping[str, ClientRun], row: ClientLoad) -> Mapping[str, 
     run = runs.get(row.run) or ClientRun(row.source)
     if row.at_ms <= run.reported_ms:
         return runs
+    run = _extend_run(run, row)
+    extended = {**runs, row.run: replace(run, samples=_within_limit(run.samples))}
+    if len(extended) > RUNS_MAX:
+        del extended[min(extended, key=lambda name: extended[name].reported_ms)]
+    return extended
+
+
+def read_runs(rows: Iterable[ClientLoad]) -> list[ClientRun]:
+    """Return the runs that `rows` describe, with no limit on their number or their samples."""
+    runs: dict[str, ClientRun] = {}
+    for row in rows:
+        run = runs.get(row.run) or ClientRun(row.source)
+        if row.at_ms > run.reported_ms:
+            runs[row.run] = _extend_run(run, row)
+    return list(runs.values())
+
+
+def _extend_run(run: ClientRun, row: ClientLoad) -> ClientRun:
     began_ms = row.at_ms - row.duration_ms
     if row.is_workload:
         sample = LoadSample(
@@ -36,15 +54,12 @@ def extend_runs(runs: Mapping[str, ClientRun], row: ClientLoad) -> Mapping[str, 
             p99_ms=row.p99_ms,
             oldest_waiting_ms=round(row.oldest_waiting_ms or 0),
         )
-        run = replace(run, samples=_within_limit((*run.samples, sample)))
+        run = replace(run, samples=(*run.samples, sample))
     elif run.is_in_setup:
         run = replace(run, setup=(*run.setup[:-1], Span(run.setup[-1].began_ms, row.at_ms)))
     else:
         run = replace(run, setup=(*run.setup[1 - _SETUP_SPANS_MAX :], Span(began_ms, row.at_ms)))
-    extended = {**runs, row.run: replace(run, reported_ms=row.at_ms, has_ended=row.is_last)}
-    if len(extended) > RUNS_MAX:
-        del extended[min(extended, key=lambda name: extended[name].reported_ms)]
-    return extended
+    return replace(run, reported_ms=row.at_ms, has_ended=row.is_last)
 
 
 def _within_limit(samples: tuple[LoadSample, ...]) -> tuple[LoadSample, ...]:

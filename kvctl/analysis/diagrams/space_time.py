@@ -24,6 +24,7 @@ from typing import NamedTuple
 from kvctl.analysis.event_format import format_event
 from kvctl.analysis.happened_before import event_key, find_causes
 from kvctl.engine.operator_events import OPERATOR
+from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import natural_order
 from kvctl.text.width import cell_width, fit_to_width, stabilize_width
@@ -49,9 +50,25 @@ class TimelineRow(NamedTuple):
     anchor: NodeEvent
     """The event that gives the row its place in the diagram."""
     is_minor: bool = False
-    """Whether the events matter less here than their kind suggests."""
+    """Whether the row is routine or adds nothing to the others, and is shown only on request."""
     subject: str = ""
     """The node that the row is about, if the events alone do not show it."""
+    until_ms: int = 0
+    """The end of the period that begins at `at_ms`."""
+    failed: int = 0
+    """The number of failed attempts that the row counts."""
+    is_ongoing: bool = False
+
+    @classmethod
+    def of_events(cls, text: str, events: Sequence[NodeEvent]) -> TimelineRow:
+        """Return a row for the period of `events`. Its text states a period of a second or more."""
+        times_ms = [event.at_ms for event in events]
+        at_ms, until_ms = min(times_ms), max(times_ms)
+        if until_ms - at_ms >= 1000:
+            within = f"within {format_duration(round((until_ms - at_ms) / 1000))}"
+            has_note = text.endswith(")") and "  (" in text
+            text = f"{text[:-1]} {within})" if has_note else f"{text}  ({within})"
+        return cls(at_ms, text, events, events[0], until_ms=until_ms)
 
 
 class ClientRow(NamedTuple):
@@ -60,6 +77,12 @@ class ClientRow(NamedTuple):
     at_ms: int
     text: str
     details: str
+    until_ms: int = 0
+    sources: tuple[str, ...] = ()
+    failed: int = 0
+    """The number of failed requests that the row counts."""
+    is_ongoing: bool = False
+    is_minor: bool = False
 
 
 TimelineEntry = TimelineRow | ClientRow
@@ -91,10 +114,10 @@ def _markers(row: TimelineEntry, nodes: Collection[str]) -> tuple[dict[str, str]
     markers = {event.node: REPORTER for event in group if event.node in nodes}
     if row.subject in nodes:
         return markers | {row.subject: SUBJECT}, True
-    subject = event_subject(group[-1], nodes)
-    if subject is None or not markers:
+    subjects = {name: SUBJECT for event in group if (name := event_subject(event, nodes))}
+    if not subjects or not markers:
         return markers, False
-    return {subject: SUBJECT} | markers, True
+    return subjects | markers, True
 
 
 def diagram_row(row: TimelineEntry, nodes: Sequence[str], column_width: int) -> str:
@@ -132,6 +155,12 @@ def format_local_time(at_ms: int) -> str:
     return f"{time.strftime('%H:%M:%S', time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
 
 
+def format_row_time(row: TimelineEntry) -> str:
+    """Format the start of a row's period. Clients report only whole seconds."""
+    text = format_local_time(row.at_ms)
+    return text.partition(".")[0] if isinstance(row, ClientRow) else text
+
+
 def timeline_text(events: Iterable[NodeEvent], nodes: Sequence[str]) -> str:
     """Render the diagram as plain text, with a row for each event and its raw fields."""
     rows = (TimelineRow(event.at_ms, format_event(event), [event], event) for event in events)
@@ -144,7 +173,7 @@ def rows_text(rows: Iterable[TimelineEntry], nodes: Sequence[str]) -> str:
     lines = [f"{'time':<13} {diagram_header(nodes, width)}  event"]
     for row in rows:
         lanes = diagram_row(row, nodes, width)
-        lines.append(f"{format_local_time(row.at_ms):<13} {lanes}  {row.text}")
+        lines.append(f"{format_row_time(row):<13} {lanes}  {row.text}")
     return "\n".join(line.rstrip() for line in lines) + "\n"
 
 
@@ -176,7 +205,7 @@ def timeline_svg(rows: Sequence[TimelineEntry], nodes: Sequence[str], colors: Se
     for index, row in enumerate(rows):
         y = _row_y(index)
         parts.append(
-            f'<text x="8" y="{y + 4}" fill="#666666">{format_local_time(row.at_ms)}</text>'
+            f'<text x="8" y="{y + 4}" fill="#666666">{format_row_time(row)}</text>'
             f'<text x="{text_x}" y="{y + 4}">{html.escape(row.text)}</text>'
         )
         parts += _svg_markers(row, y, node_x, node_colors)

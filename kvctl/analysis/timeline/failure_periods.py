@@ -14,7 +14,6 @@ from msgspec.structs import asdict, replace
 from kvctl.analysis.event_format import integer_field
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.plural import pluralize
 from kvctl_node.protocol.events import NodeEvent
 
 FAILURE_KIND = "requests_failed"
@@ -44,10 +43,18 @@ class Span(NamedTuple):
         """Return the time between the two spans, which is negative if they overlap."""
         return max(other.began_ms - self.ended_ms, self.began_ms - other.ended_ms)
 
+    @property
+    def length(self) -> str:
+        """The duration as text, in whole seconds and at least one."""
+        return format_duration(max(1, round(self.duration_ms / 1000)))
+
     def covers(self, other: Span) -> bool:
-        """Return whether `other` is within this span, give or take a period's longest gap."""
-        excess_ms = max(self.began_ms - other.began_ms, other.ended_ms - self.ended_ms)
-        return excess_ms <= PERIOD_GAP_MAX_MS
+        """Return whether `other` is within this span, give or take the second of one report."""
+        return max(self.began_ms - other.began_ms, other.ended_ms - self.ended_ms) <= 1000
+
+    def is_open(self, now_ms: int) -> bool:
+        """Return whether a failure at `now_ms` would still belong to this period."""
+        return now_ms - self.ended_ms < PERIOD_GAP_MAX_MS
 
     def adjoins(self, other: Span) -> bool:
         """Return whether both belong to the same period."""
@@ -88,10 +95,12 @@ class Failures(msgspec.Struct, frozen=True):
         return Span(self.first_ms, self.last_ms)
 
     @property
-    def listed_causes(self) -> str:
-        """The causes, most frequent first, in a form that is safe to print."""
-        causes = Counter(self.causes).most_common()
-        return escape_unprintable(", ".join(cause for cause, _ in causes))
+    def details(self) -> str:
+        """The causes and outcomes, as in `no quorum  (90 rejected)`. It is safe to print."""
+        causes = ", ".join(cause for cause, _ in Counter(self.causes).most_common())
+        counts = {"rejected": self.rejected, "unknown": self.unknown}
+        outcomes = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
+        return f"{escape_unprintable(causes)}  ({outcomes})"
 
     def __add__(self, other: Failures) -> Failures:
         return Failures(
@@ -101,15 +110,6 @@ class Failures(msgspec.Struct, frozen=True):
             self.unknown + other.unknown,
             dict(Counter(self.causes) + Counter(other.causes)),
         )
-
-    def describe(self) -> str:
-        """Return a sentence such as `90 attempts failed in 3s: no quorum  (90 rejected)`."""
-        summary = f"{pluralize(self.count, 'attempt')} failed"
-        if self.last_ms > self.first_ms:
-            summary += f" in {format_duration((self.last_ms - self.first_ms) / 1000)}"
-        counts = {"rejected": self.rejected, "unknown": self.unknown}
-        outcomes = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
-        return f"{summary}: {self.listed_causes}  ({outcomes})"
 
 
 def read_failures(event: NodeEvent) -> Failures | None:

@@ -7,8 +7,10 @@ incidents of kvctl's own clients thus have an exact cost, and those of the nodes
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from enum import IntEnum, auto
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import STALL_MS, ClientRun, ClusterView, LoadSample
@@ -34,16 +36,30 @@ BLACKOUT_MS_MIN = 2000
 _STOPPING_ACTIONS = (OperatorAction.KILL, OperatorAction.STOP, OperatorAction.PAUSE)
 
 
+class IncidentKind(IntEnum):
+    """What was observed, from the most direct evidence of a cost to the least."""
+
+    CLIENT_FAILURE = auto()
+    FAILED_ATTEMPTS = auto()
+    BLACKOUT = auto()
+    LINK_CUT = auto()
+    CLIENT_SLOWDOWN = auto()
+    NODE_SLOWDOWN = auto()
+
+
 class Incident(NamedTuple):
     """A period, and whatever is known about its cost."""
 
+    kind: IncidentKind
     load: LoadSample
     """The total of the period's samples."""
+    is_ongoing: bool
+    """Whether the period can still grow."""
     peak_p99_ms: float | None = None
-    clients: str = ""
-    """Whose requests these are, such as `bench`, or "" if the figures are the nodes'."""
+    runs: Sequence[ClientRun] = ()
+    """The runs whose requests these are. Empty if the figures are the nodes'."""
     is_backlog: bool = False
-    """Whether the attempts had been waiting for a stalled node, so that no client still was."""
+    """Whether the attempts failed as a stalled node resumed, and may have been abandoned."""
 
     @property
     def span(self) -> Span:
@@ -52,6 +68,10 @@ class Incident(NamedTuple):
     @property
     def failed(self) -> int:
         return self.load.failed
+
+    @property
+    def clients(self) -> str:
+        return name_clients(self.runs)
 
 
 def name_clients(runs: Iterable[ClientRun]) -> str:
@@ -65,25 +85,32 @@ def name_clients(runs: Iterable[ClientRun]) -> str:
 # ---------------------------------------------------------------- kvctl's own clients
 
 
-def client_failures(view: ClusterView) -> list[Incident]:
+def is_measured(view: ClusterView, span: Span) -> bool:
+    """Return whether a run has reported on all of `span`, or will with its next report."""
+    for run in view.client_runs.values():
+        spans = run.measured_spans
+        if spans and run.is_running(view.at_ms) and not run.is_in_setup:
+            spans[-1] = Span(spans[-1].began_ms, view.at_ms)
+        if any(measured.covers(span) for measured in spans):
+            return True
+    return False
+
+
+def client_failures(runs: Iterable[ClientRun], now_ms: int) -> list[Incident]:
     """Return the periods in which requests failed, with the stalls that led to their timeouts."""
-    disrupted = [
-        (run, sample)
-        for run in view.client_runs.values()
-        for sample in run.samples
-        if sample.is_disrupted
-    ]
-    return [incident for incident in _client_incidents(disrupted) if incident.failed]
+    disrupted = [(run, sample) for run in runs for sample in run.samples if sample.is_disrupted]
+    periods = _client_incidents(IncidentKind.CLIENT_FAILURE, disrupted, now_ms)
+    return [incident for incident in periods if incident.failed]
 
 
-def client_slowdowns(view: ClusterView, since_ms: int) -> list[Incident]:
+def client_slowdowns(view: ClusterView, since_ms: int, now_ms: int) -> list[Incident]:
     """Return the periods in which requests were slow or stalled."""
     slow = [
         (run, sample)
         for run in view.client_runs.values()
         for sample in _slow_samples(list(_undisturbed_samples(run)), since_ms)
     ]
-    return list(filter(_is_notable, _client_incidents(slow)))
+    return list(filter(_is_notable, _client_incidents(IncidentKind.CLIENT_SLOWDOWN, slow, now_ms)))
 
 
 def _undisturbed_samples(run: ClientRun) -> Iterator[LoadSample]:
@@ -97,11 +124,16 @@ def _undisturbed_samples(run: ClientRun) -> Iterator[LoadSample]:
             yield sample
 
 
-def _client_incidents(samples: Iterable[tuple[ClientRun, LoadSample]]) -> list[Incident]:
+def _client_incidents(
+    kind: IncidentKind, samples: Iterable[tuple[ClientRun, LoadSample]], now_ms: int
+) -> list[Incident]:
     incidents = []
     for span, group in group_periods(samples, lambda pair: _affected_span(pair[1])):
-        clients = name_clients({id(run): run for run, _ in group}.values())
-        incidents.append(_sum_up(span, [sample for _, sample in group])._replace(clients=clients))
+        runs = list({id(run): run for run, _ in group}.values())
+        is_over = all(run.has_ended or run.is_in_setup for run in runs)
+        is_ongoing = span.is_open(now_ms) and not is_over
+        incident = _sum_up(kind, span, [sample for _, sample in group], is_ongoing=is_ongoing)
+        incidents.append(incident._replace(runs=runs))
     return incidents
 
 
@@ -111,9 +143,11 @@ def _affected_span(sample: LoadSample) -> Span:
     return Span(sample.began_ms - min(max(0, waited_ms), STALL_MS), sample.at_ms)
 
 
-def _sum_up(span: Span, samples: Sequence[LoadSample]) -> Incident:
+def _sum_up(
+    kind: IncidentKind, span: Span, samples: Sequence[LoadSample] = (), *, is_ongoing: bool
+) -> Incident:
     peak_p99_ms = max(map(_p99_at_least_ms, samples), default=None)
-    return Incident(LoadSample.total(span, samples), peak_p99_ms or None)
+    return Incident(kind, LoadSample.total(span, samples), is_ongoing, peak_p99_ms or None)
 
 
 # ---------------------------------------------------------------- latency
@@ -152,7 +186,7 @@ def _is_notable(slowdown: Incident) -> bool:
 # ---------------------------------------------------------------- the nodes
 
 
-def failed_attempts(view: ClusterView) -> list[Incident]:
+def failed_attempts(view: ClusterView, now_ms: int) -> list[Incident]:
     """Return the periods in which the nodes rejected attempts or reported them as unknown.
 
     They come from the events, which also cover the time before the view began. Nodes before release
@@ -160,19 +194,22 @@ def failed_attempts(view: ClusterView) -> list[Incident]:
     """
     logged = [
         Incident(
+            IncidentKind.FAILED_ATTEMPTS,
             LoadSample(
                 *failures.span, RequestCounts(rejected=failures.rejected, unknown=failures.unknown)
             ),
+            failures.span.is_open(now_ms),
             is_backlog=follows_pause(failures.span, view.events),
         )
         for failures, _ in failure_periods(view.events)
     ]
     samples = (sample for node in view.nodes.values() for sample in node.load)
-    estimated = _node_incidents(item for item in samples if item.is_estimate and item.failed)
+    failing = (sample for sample in samples if sample.is_estimate and sample.failed)
+    estimated = _node_incidents(IncidentKind.FAILED_ATTEMPTS, failing, now_ms)
     return sorted((*logged, *estimated), key=lambda incident: incident.span)
 
 
-def node_slowdowns(view: ClusterView, since_ms: int) -> list[Incident]:
+def node_slowdowns(view: ClusterView, since_ms: int, now_ms: int) -> list[Incident]:
     """Return the periods in which some node was slow to respond. The peak is a lower bound."""
     slow = [
         sample
@@ -181,23 +218,38 @@ def node_slowdowns(view: ClusterView, since_ms: int) -> list[Incident]:
     ]
     return [
         incident
-        for incident in _node_incidents(slow)
+        for incident in _node_incidents(IncidentKind.NODE_SLOWDOWN, slow, now_ms)
         if _is_notable(incident) and not follows_pause(incident.span, view.events)
     ]
 
 
-def _node_incidents(samples: Iterable[LoadSample]) -> list[Incident]:
-    return [_sum_up(*period) for period in group_periods(samples, lambda sample: sample.span)]
+def _node_incidents(
+    kind: IncidentKind, samples: Iterable[LoadSample], now_ms: int
+) -> list[Incident]:
+    return [
+        _sum_up(kind, span, group, is_ongoing=span.is_open(now_ms))
+        for span, group in group_periods(samples, lambda sample: sample.span)
+    ]
+
+
+def _conditions(kind: IncidentKind, spans: Iterable[Span], until_ms: float) -> list[Incident]:
+    """Return an incident for each period of `spans`. It is ongoing if it lasts to `until_ms`."""
+    return [
+        _sum_up(kind, span, is_ongoing=span.ended_ms >= until_ms)
+        for span, _ in group_periods(spans, lambda span: span)
+    ]
 
 
 def blackouts(view: ClusterView) -> list[Incident]:
-    """Return the periods in which no node responded, according to the polls or the events."""
-    spans = [
-        *(span for span in view.blackouts if span.duration_ms >= BLACKOUT_MS_MIN),
-        *([Span(view.at_ms, view.at_ms)] if view.is_blacked_out else ()),
-        *_logged_blackouts(view),
-    ]
-    return [_sum_up(span, ()) for span, _ in group_periods(spans, lambda span: span)]
+    """Return the periods in which no node responded, according to the events or the polls.
+
+    The polls count only while no client is measuring, because a busy dashboard can miss them.
+    """
+    polled = [span for span in view.blackouts if span.duration_ms >= BLACKOUT_MS_MIN]
+    polled += [Span(view.at_ms, view.at_ms)] if view.is_blacked_out else ()
+    spans = [*_logged_blackouts(view), *(span for span in polled if not is_measured(view, span))]
+    until_ms = view.at_ms if view.is_blacked_out else math.inf
+    return _conditions(IncidentKind.BLACKOUT, spans, until_ms)
 
 
 def _logged_blackouts(view: ClusterView) -> Iterator[Span]:
@@ -236,7 +288,7 @@ def client_link_cuts(view: ClusterView) -> list[Incident]:
             times_ms = began_ms if action.events[0].kind == "fault_set" else ended_ms
             times_ms[action.fault.id] = action.at_ms
     spans = [Span(began_ms[fault_id], at_ms) for fault_id, at_ms in ended_ms.items()]
-    return [_sum_up(span, ()) for span, _ in group_periods(spans, lambda span: span)]
+    return _conditions(IncidentKind.LINK_CUT, spans, view.at_ms)
 
 
 def _cuts_clients(fault: LinkFault) -> bool:

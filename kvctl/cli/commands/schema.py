@@ -21,6 +21,7 @@ from kvctl.schemas.copies import InspectDocument, NodeRecordDocument
 from kvctl.schemas.demos import Result as DemoResult
 from kvctl.schemas.history import HistoryLine
 from kvctl.schemas.storage import RecoverDocument, StorageDocument
+from kvctl.schemas.timeline import TimelineDocument
 from kvctl.terminal.output import Table
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
@@ -129,6 +130,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "schemas": (SchemasDocument,),
     "set": (data.SetUpdateDocument,),
     "status": (cluster.StatusDocument,),
+    "timeline": (TimelineDocument,),
     "up": (cluster.UpDocument,),
     "wait": (cluster.WaitDocument,),
     "watch": (data.ChangeDocument,),

@@ -69,7 +69,7 @@ COMMAND_SYNONYMS = {
     "ring": "token range shard slot distribution ownership balance",
     "watch": "subscribe listen observe follow",
     "logs": "tail journal",
-    "events": "timeline",
+    "timeline": "incident postmortem debrief",
     "metrics": "stats statistics prometheus grafana telemetry usage histograms",
     "wait": "await ready converge",
     "doctor": "diagnose troubleshoot debug fsck fix alarm prune cleanup",

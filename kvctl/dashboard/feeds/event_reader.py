@@ -9,7 +9,6 @@ file nor a subscription repeats an event, so a newer event with an earlier numbe
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
@@ -25,6 +24,7 @@ from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.log_tail import LogTail
+from kvctl.processes.logs import peek_kind
 from kvctl_node.config import NodeSpec
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
@@ -32,7 +32,6 @@ from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
 RESUBSCRIBE_MS = 1000
 BACKLOG_MIN = 200
 """The least share of `EVENTS_MAX` that each node gets, at startup or after a suspension."""
-_KIND = re.compile(rb'"kind": ?"(\w+)"')
 
 
 class EventReader:
@@ -77,7 +76,7 @@ class EventReader:
         """
         by_kind: dict[str, deque[tuple[int, bytes]]] = {}
         for number, line in enumerate(lines):
-            kind = match[1].decode() if (match := _KIND.search(line)) else ""
+            kind = peek_kind(line)
             if kind in KEY_EVENTS:
                 self.saw_writes = True
                 continue

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 
 from kvctl.analysis.cluster_view.observation import NodeResponse
-from kvctl.analysis.event_format import is_clean_background_exchange
+from kvctl.analysis.event_format import is_routine
 from kvctl_node.protocol.events import NodeEvent
 
 BUSY_INTERVAL_MS = 1000
@@ -31,15 +31,6 @@ STATE_EVENTS = frozenset(
 
 The poll is needed because only responses, not events, update a node's state in the view.
 """
-
-
-def is_routine(event: NodeEvent) -> bool:
-    """Return True for a clean background exchange or an uneventful Merkle tree build."""
-    fields = event.fields
-    is_built = event.kind == "merkle_built"
-    return is_clean_background_exchange(event) or (
-        is_built and not fields.get("damaged") and not fields.get("drifted")
-    )
 
 
 def poll_slowdown(nodes: int) -> int:

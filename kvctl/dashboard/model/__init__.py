@@ -6,7 +6,6 @@
 * `hint_queues`: the depth of each hint queue, and why it is or is not draining.
 * `incident_marks`: the faults and recoveries on a chart's time axis.
 * `key_facts`: a key's place on the ring, and what the view has observed of the key.
-* `lateness_rows`: the timeline's rows about late nodes and links.
 * `load_incidents`: the recent incidents that the load page describes.
 * `log_repeats`: runs of log entries that differ only in their numbers.
 * `narration_screens`: the screens of a narrated step that is too long for one.
@@ -22,6 +21,5 @@
 * `sibling_clocks`: why the versions of a key are concurrent.
 * `surveyed_view`: the view of a series of surveys, and the rates derived from them.
 * `throughput_history`: recent request rates, latency and failures.
-* `timeline_rows`: the rows into which the timeline groups events.
 * `value_excerpts`: the parts of long values that tell them apart.
 """

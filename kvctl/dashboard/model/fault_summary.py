@@ -13,8 +13,8 @@ from kvctl.analysis.cluster_view.connectivity import (
     serving_nodes,
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.text.node_names import natural_order
-from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
+from kvctl.analysis.timeline.fault_shapes import common_endpoints, endpoints
+from kvctl_node.protocol.link_fault import Link, LinkFault
 
 _PROBLEMS = ("cut", "lossy", "slow", "dup")
 """The words that mark a node behind a faulty link, from most to least severe."""
@@ -85,29 +85,6 @@ def letters_by_node(view: ClusterView, planned: frozenset[Link] = frozenset()) -
     if len(sides) < 2:
         return {}
     return {name: letter for letter, side in sides.items() for name in side}
-
-
-def endpoints(fault: LinkFault) -> list[str]:
-    """Return the ends of the fault's links between nodes, in natural order."""
-    return sorted({name for link in fault.node_links for name in link}, key=natural_order)
-
-
-def common_endpoints(fault: LinkFault) -> list[str]:
-    """Return the nodes that are part of every link of the fault, such as n1 for `link n1`."""
-    links = fault.node_links
-    return [name for name in endpoints(fault) if all(name in link for link in links)]
-
-
-def partition_groups(fault: LinkFault) -> Sides:
-    """Return the groups that a fault separates, or () if it is not a symmetric partition."""
-    if fault.touches(CLIENT):
-        return ()
-    links = frozenset(fault.links)
-    groups = connected_groups(endpoints(fault), links)
-    total = sum(map(len, groups))
-    links_between = sum(len(group) * (total - len(group)) for group in groups)
-    is_symmetric = all(link[::-1] in links for link in links)
-    return groups if fault.cuts and is_symmetric and len(links) == links_between else ()
 
 
 def link_problems(view: ClusterView, side_names: Mapping[str, str]) -> dict[str, str]:

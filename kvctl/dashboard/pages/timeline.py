@@ -15,6 +15,7 @@ from kvctl.analysis.diagrams.space_time import (
     diagram_header,
     diagram_row,
     format_local_time,
+    format_row_time,
     rows_text,
     timeline_svg,
 )
@@ -23,6 +24,7 @@ from kvctl.analysis.event_format import (
     described_event,
     format_event,
     format_fields,
+    is_routine,
     liveness_subject,
 )
 from kvctl.analysis.happened_before import (
@@ -35,12 +37,12 @@ from kvctl.analysis.happened_before import (
     sort_causally,
 )
 from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
-from kvctl.analysis.timeline.incidents import Incident, client_failures
+from kvctl.analysis.timeline.incidents import client_failures
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
+from kvctl.analysis.timeline.reaction_rows import plain_row
+from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.dashboard.actions.context_menu import Menu, node_menu_items
 from kvctl.dashboard.export import write_new_file
-from kvctl.dashboard.feeds.polling_rate import is_routine
-from kvctl.dashboard.model.timeline_rows import folded_rows, plain_row
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
@@ -113,7 +115,7 @@ class TimelinePage(Page):
         self._wants_details: bool | None = None
         """The user's choice, or None to decide by the height of the terminal."""
         self._hidden = 0
-        """The number of routine events that have no row."""
+        """The number of minor rows, which are not shown."""
         self._columns: tuple[str, ...] = ()
         """The nodes that have a column: current members, then former members."""
         self._row_inputs: tuple[object, ...] = ()
@@ -175,11 +177,12 @@ class TimelinePage(Page):
     def paint(self, context: RenderContext) -> None:
         self._last_context = context
         width = self.table.size.width
-        outages = client_failures(context.view)
-        inputs = (context.view.events, outages, context.filter, width, self._is_folded)
-        if inputs != self._row_inputs:
+        view = context.view
+        outages = [item.load for item in client_failures(view.client_runs.values(), view.at_ms)]
+        inputs = (view.events, outages, context.filter, width, self._is_folded)
+        if inputs != self._row_inputs or any(row.is_ongoing for row in self._entries.values()):
             self._row_inputs = inputs
-            self._show_events(context, outages)
+            self._show_events(context)
         if (title := self._title(context)) != self._shown_title:  # Setting it redraws the table.
             self.table.border_title = self._shown_title = title
         details = self.query_one("#event", WrappedText)
@@ -200,19 +203,31 @@ class TimelinePage(Page):
             title.append("  ").append(clickable(Text("paused (press End to resume)", WARN), "end"))
         return title
 
-    def _show_events(self, context: RenderContext, outages: Sequence[Incident]) -> None:
-        events, table = sort_causally(context.view.events), self.table
-        self._columns = column_nodes(context.view.nodes, events)
+    def _show_events(self, context: RenderContext) -> None:
+        view, table = context.view, self.table
+        events = sort_causally(view.events)
+        self._columns = column_nodes(view.nodes, events)
         self._causal_index = CausalIndex(events)
         if self._is_folded:
-            notable = [event for event in events if not is_routine(event)]
-            entries = folded_rows(notable, outages, context.view.nodes)
-            routine = filter(is_routine, events)
-            self._hidden = sum(_matches_filter(context, event) for event in routine)
+            entries = timeline_rows(
+                events,
+                view.client_runs.values(),
+                members=view.nodes,
+                now_ms=view.at_ms,
+                replica_timeout_ms=view.replica_timeout_ms,
+            )
+            minor = (entry for entry in entries if entry.is_minor)
+            self._hidden = len(list(_filter_entries(context, minor)))
+            entries = [entry for entry in entries if not entry.is_minor]
         else:
             entries, self._hidden = [plain_row([event]) for event in events], 0
         entries = list(_filter_entries(context, entries))[-EVENTS_SHOWN_MAX:]
-        self._entries = {_key(entry): entry for entry in entries}
+        self._entries = {}
+        for entry in entries:
+            key = _key(entry)
+            while key in self._entries:  # One report can change several verdicts on lateness.
+                key += "+"
+            self._entries[key] = entry
         width = _column_width(self._columns, table.size.width)
         columns = _columns(self._columns, width)
         cached = self._rows if columns == table.columns else {}
@@ -262,7 +277,8 @@ class TimelinePage(Page):
             self.show_message("the web dashboard cannot save files")
             return
         nodes, entries = self._columns, list(self._entries.values())
-        events = sort_causally(event for entry in entries for event in _events_of(entry))
+        by_key = {event_key(event): event for entry in entries for event in _events_of(entry)}
+        events = sort_causally(by_key.values())
         colors = [_column_color(self._last_context, name) for name in nodes]
         details = {event_key(event): format_fields(event.fields) for event in events}
         texts = {
@@ -363,7 +379,7 @@ def _row(
     reporter, style = "", f"bold {BAD}"
     if isinstance(entry, TimelineRow):
         reporter = "" if entry.anchor.node == OPERATOR else entry.anchor.node
-        style = DIM if entry.is_minor else _group_style(entry.events)
+        style = _group_style(entry.events)
         if entry.anchor.kind in INTERVENTION_KINDS:
             style = f"bold {style}"
     link_color = _column_color(context, reporter)
@@ -375,7 +391,7 @@ def _row(
     return Row(
         key,
         (
-            Cell(format_local_time(entry.at_ms), DIM),
+            Cell(format_row_time(entry), DIM),
             Cell(diagram_row(entry, nodes, column_width), parts=tuple(parts))
             if column_width
             else Cell(reporter, link_color),

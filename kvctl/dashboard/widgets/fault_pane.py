@@ -15,7 +15,7 @@ from textual.containers import Container
 
 from kvctl.analysis.cluster_view.connectivity import cut_links, outage_onset
 from kvctl.analysis.health.verdict import ROUTINE_STATES
-from kvctl.dashboard.model.fault_summary import common_endpoints, endpoints, partition_groups
+from kvctl.analysis.timeline.fault_shapes import common_endpoints, endpoints, partition_groups
 from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.shell_commands import ShellCommands

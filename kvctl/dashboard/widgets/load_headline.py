@@ -1,125 +1,124 @@
-"""The lines above the load chart, which say what an incident is costing, or what it cost.
+"""The lines above the load chart, which say what the recent incidents cost.
 
-    2,760 requests from bench failed within 28s from 12:00:10; peak p99 1.2s
-    2 other incidents: 35 failed requests, 4s of slow requests
+    FAILING  321 attempts failed at the nodes in the last 12s; none succeeds now
+    3 requests from bench failed within 2s from 12:00:10
+    2 more incidents since 11:58:02: 35 requests and 90 attempts failed
 
-The headline names the ongoing incident, or else the worst, and the next line adds up the others.
-The nodes' evidence counts only for the times at which none of kvctl's own clients was measuring.
+Each line is about one incident, and names its source and its period. The lines follow the order of
+`load_incidents`, and the last one counts the incidents for which there is no room.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from functools import partial
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
 
 from rich.text import Text
 
 from kvctl.analysis.timeline.failure_periods import Span
-from kvctl.analysis.timeline.incidents import Incident, name_clients
+from kvctl.analysis.timeline.incidents import Incident, IncidentKind, is_measured, name_clients
 from kvctl.dashboard.model.throughput_history import Window, runs_in, samples_in
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN
 from kvctl.dashboard.widgets.node_rows import format_latency
 from kvctl.dashboard.widgets.time_axis import format_time_of_day
-from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 
-ONGOING_MS = 1500
-"""An incident is ongoing if its latest report is at most this old."""
-UNKNOWN_COST = "cost to clients unknown"
+LINES_MAX = 4
+LATEST_POLL_MS = 1500
+_SENTENCES = {
+    IncidentKind.CLIENT_FAILURE: (
+        "{requests} from {clients} failed within",
+        "{requests} from {clients} failed in the last",
+    ),
+    IncidentKind.FAILED_ATTEMPTS: (
+        "{attempts} failed at the nodes within",
+        "{attempts} failed at the nodes in the last",
+    ),
+    IncidentKind.BLACKOUT: ("no node responded for", "no node has responded for"),
+    IncidentKind.LINK_CUT: ("a client link was cut for", "a client link has been cut for"),
+    IncidentKind.CLIENT_SLOWDOWN: (
+        "requests from {clients} were slow for",
+        "requests from {clients} have been slow for",
+    ),
+    IncidentKind.NODE_SLOWDOWN: ("a node was slow for", "a node has been slow for"),
+}
+"""The words before the duration of a past incident, and of an ongoing one."""
 
 
-class _Kind(NamedTuple):
-    """The incidents of one kind, and the words for them."""
-
-    incidents: Sequence[Incident]
-    describe: Callable[[RenderContext, Incident], Text]
-    add_up: Callable[[Sequence[Incident]], str]
-    """Returns the sum of several incidents, such as `35 failed requests`."""
-
-
-def load_headlines(context: RenderContext) -> list[Text]:
-    """Describe the recent incidents, most important line first. There is always at least one."""
-    kinds = _distinct_incidents(context)
-    notes = [*_unreported(context), *_harmless_attempts(context)]
-    ranked = [
-        (kind, incident)
-        for kind in kinds
-        for incident in sorted(kind.incidents, key=_severity, reverse=True)
-    ]
-    if not ranked:
-        return notes or [_no_failures(context)]
-    ongoing = [(kind, incident) for kind, incident in ranked if _is_ongoing(context, incident)]
-    kind, main = (ongoing or ranked)[0]
-    return [kind.describe(context, main), *_other_incidents(kinds, main), *notes]
+def load_headlines(context: RenderContext, lines_max: int = LINES_MAX) -> list[Text]:
+    """Describe the recent incidents in at least one line, and at most `lines_max`."""
+    incidents, notes = context.load_incidents, list(_unreported(context))
+    if not incidents:
+        return notes[:lines_max] or [_no_failures(context)]
+    room = max(2, min(lines_max, LINES_MAX) - len(notes))
+    listed = incidents if len(incidents) <= room else incidents[: room - 1]
+    lines = [(_ongoing if item.is_ongoing else _past)(context, item) for item in listed]
+    if others := incidents[len(listed) :]:
+        lines.append(_count_others(others))
+    lines += notes
+    if any(run.samples for run in context.charted_runs) and not _has_failed(context):
+        lines.append(_no_failures(context))
+    return lines[:lines_max]
 
 
-def _distinct_incidents(context: RenderContext) -> list[_Kind]:
-    """Return the kinds, worst first, without the incidents that are part of a worse one."""
-    found = context.load_incidents
-    blackouts, cuts, attempts, slow_nodes = (
-        _unmeasured(context, [incident for incident in incidents if not incident.is_backlog])
-        for incidents in (
-            found.blackouts,
-            found.link_cuts,
-            found.failed_attempts,
-            found.node_slowdowns,
-        )
-    )
-    kinds = [
-        _Kind(found.client_failures, _client_failure, partial(_count_failed, "failed request")),
-        _Kind(blackouts, _blackout, partial(_total_length, "without responses")),
-        _Kind(cuts, _link_cut, partial(_total_length, "with a client link cut")),
-        _Kind(attempts, _failed_attempts, partial(_count_failed, "failed attempt")),
-        _Kind(found.client_slowdowns, _client_slowdown, partial(_total_length, "of slow requests")),
-        _Kind(slow_nodes, _node_slowdown, partial(_total_length, "with a slow node")),
-    ]
-    worse: list[Span] = []
-    for index, kind in enumerate(kinds):
-        distinct = _outside(worse, kind.incidents)
-        kinds[index] = kind._replace(incidents=distinct)
-        worse += [incident.span for incident in distinct]
-    return kinds
+def _ongoing(context: RenderContext, incident: Incident) -> Text:
+    now_ms = max(context.load_window.end_ms, incident.span.ended_ms)
+    length, kind = Span(incident.span.began_ms, now_ms).length, incident.kind
+    text = f"{_summary(incident)} {length}{_remark(context, incident)}"
+    badge, color = "SLOW", WARN
+    if kind is IncidentKind.CLIENT_FAILURE:
+        badge, color = "FAILING", BAD
+    elif kind is IncidentKind.FAILED_ATTEMPTS:
+        badge = "ONGOING"
+        if _is_nothing_served(context) and not incident.is_backlog:
+            badge, color, text = "FAILING", BAD, f"{text}; none succeeds now"
+    elif kind is IncidentKind.BLACKOUT:
+        badge, color = "DOWN", BAD
+    elif kind is IncidentKind.LINK_CUT:
+        badge = "CUT"
+    elif incident.peak_p99_ms is None:
+        badge, color, text = "STALLED", BAD, f"{incident.clients} has had no response for {length}"
+    return Text.assemble((f" {badge} ", f"bold reverse {color}"), " ", (text, f"bold {color}"))
 
 
-def _other_incidents(kinds: Sequence[_Kind], main: Incident) -> Iterator[Text]:
-    count, amounts = 0, []
-    for kind in kinds:
-        if others := [incident for incident in kind.incidents if incident is not main]:
-            count += len(others)
-            amounts.append(kind.add_up(others))
-    if count:
-        yield Text(f"{pluralize(count, 'other incident')}: {', '.join(amounts)}", WARN)
+def _past(context: RenderContext, incident: Incident) -> Text:
+    is_outage = incident.kind in (IncidentKind.CLIENT_FAILURE, IncidentKind.BLACKOUT)
+    text = f"{_summary(incident)} {incident.span.length}"
+    began = f" from {format_time_of_day(incident.span.began_ms)}{_remark(context, incident)}"
+    return Text.assemble((text, f"bold {BAD if is_outage else WARN}"), began)
 
 
-def _severity(incident: Incident) -> tuple[int, int, int]:
-    return incident.failed, incident.span.duration_ms, incident.span.began_ms
+def _summary(incident: Incident) -> str:
+    requests, attempts = (_count_failed(noun, [incident]) for noun in ("request", "attempt"))
+    sentence = _SENTENCES[incident.kind][incident.is_ongoing]
+    return sentence.format(requests=requests, attempts=attempts, clients=incident.clients)
 
 
-# ---------------------------------------------------------------- kvctl's own clients
+def _remark(context: RenderContext, incident: Incident) -> str:
+    if incident.kind in (IncidentKind.CLIENT_FAILURE, IncidentKind.FAILED_ATTEMPTS):
+        return ", after a node's stall" if incident.is_backlog else ""
+    if incident.peak_p99_ms:
+        bound = "" if incident.runs else "over "
+        return f"; peak p99 {bound}{format_latency(incident.peak_p99_ms)}"
+    return "" if is_measured(context.view, incident.span) else "; cost to clients unknown"
 
 
-def _client_failure(context: RenderContext, incident: Incident) -> Text:
-    summary = f"{pluralize(incident.failed, 'request')} from {incident.clients} failed"
-    if _is_ongoing(context, incident):
-        return _alarm("FAILING", f"{summary} in the last {_length(incident.span)}")
-    text = _past(f"{summary} within", incident, BAD)
-    slowdowns = context.load_incidents.client_slowdowns
-    related = [item for item in slowdowns if item.span.adjoins(incident.span)]
-    if peak_ms := max((item.peak_p99_ms or 0 for item in related), default=0):
-        text.append(f"; peak p99 {format_latency(peak_ms)}")
-    return text
+def _count_others(incidents: Sequence[Incident]) -> Text:
+    since = format_time_of_day(min(incident.span.began_ms for incident in incidents))
+    text = pluralize(len(incidents), "more incident")
+    if ongoing := sum(incident.is_ongoing for incident in incidents):
+        text += f" ({ongoing} ongoing)"
+    requests = [item for item in incidents if item.kind is IncidentKind.CLIENT_FAILURE]
+    attempts = [item for item in incidents if item.kind is IncidentKind.FAILED_ATTEMPTS]
+    totals = [_count_failed("request", requests)] if requests else []
+    totals += [_count_failed("attempt", attempts)] if attempts else []
+    cost = f": {' and '.join(totals)} failed" if totals else ""
+    return Text(f"{text} since {since}{cost}", WARN)
 
 
-def _client_slowdown(context: RenderContext, incident: Incident) -> Text:
-    clients, peak_ms, length = incident.clients, incident.peak_p99_ms, _length(incident.span)
-    peak = f"peak p99 {format_latency(peak_ms)}" if peak_ms else "no successes"
-    if not _is_ongoing(context, incident):
-        return _past(f"requests from {clients} were slow for", incident, WARN).append(f"; {peak}")
-    if peak_ms is None:
-        return _alarm("STALLED", f"{clients} has had no response for {length}")
-    return _alarm("SLOW", f"{peak} for requests from {clients} in the last {length}", WARN)
+def _count_failed(noun: str, incidents: Sequence[Incident]) -> str:
+    mark = "~" if any(incident.load.is_estimate for incident in incidents) else ""
+    return mark + pluralize(sum(incident.failed for incident in incidents), noun)
 
 
 def _unreported(context: RenderContext) -> Iterator[Text]:
@@ -135,125 +134,33 @@ def _unreported(context: RenderContext) -> Iterator[Text]:
     if gaps:
         gap, run = max(gaps, key=lambda pair: pair[0])
         since = format_time_of_day(gap.began_ms)
-        text = f"no report from {run.source} for {_length(gap)} from {since}; requests unknown"
+        text = f"no report from {run.source} for {gap.length} from {since}; requests unknown"
         yield Text(text, WARN)
 
 
-def _is_measuring(context: RenderContext) -> bool:
-    runs, now_ms = context.view.client_runs.values(), context.load_window.end_ms
-    return any(run.is_running(now_ms) and not run.is_in_setup for run in runs)
-
-
-# ---------------------------------------------------------------- the nodes
-
-
-def _blackout(context: RenderContext, incident: Incident) -> Text:
-    if context.view.is_blacked_out and _is_ongoing(context, incident):
-        return _alarm("DOWN", f"no node has responded for {_length(incident.span)}; {UNKNOWN_COST}")
-    return _past("no node responded for", incident, BAD).append(f"; {UNKNOWN_COST}")
-
-
-def _link_cut(context: RenderContext, incident: Incident) -> Text:
-    if incident.span.ended_ms >= context.view.at_ms:
-        text = f"a client link has been cut for {_length(incident.span)}; {UNKNOWN_COST}"
-        return _alarm("CUT", text, WARN)
-    return _past("a client link was cut for", incident, WARN).append(f"; {UNKNOWN_COST}")
-
-
-def _node_slowdown(context: RenderContext, incident: Incident) -> Text:
-    peak = f"peak p99 over {format_latency(incident.peak_p99_ms or 0)}"
-    if _is_ongoing(context, incident):
-        return _alarm("SLOW", f"{peak} at a node in the last {_length(incident.span)}", WARN)
-    return _past("a node was slow for", incident, WARN).append(f"; {peak}")
-
-
-def _failed_attempts(context: RenderContext, incident: Incident) -> Text:
-    summary = f"{_count_failed('attempt', [incident])} failed at the nodes"
-    if not _is_ongoing(context, incident):
-        return _past(f"{summary} within", incident, WARN).append("; cost unknown")
-    summary += f" in the last {_length(incident.span)}"
-    if _is_nothing_served(context):
-        return _alarm("FAILING", f"{summary}; none succeeds now")
-    return Text(f"{summary}; retries may succeed", WARN)
-
-
-def _harmless_attempts(context: RenderContext) -> Iterator[Text]:
-    """Point out the failed attempts that cost the measured clients nothing, or any client."""
-    found = context.load_incidents
-    unmeasured = _unmeasured(context, found.failed_attempts)
-    harmless = [
-        period
-        for period in found.failed_attempts
-        if period not in unmeasured
-        and not any(period.span.adjoins(failure.span) for failure in found.client_failures)
-    ]
-    if harmless:
-        clients = name_clients(runs_in(context.view, context.load_window))
-        count = _count_failed("attempt", harmless)
-        yield Text(f"{count} failed at the nodes while all requests from {clients} succeeded", DIM)
-    if backlog := [period for period in unmeasured if period.is_backlog]:
-        yield Text(f"{_count_failed('attempt', backlog)} expired while a node was stalled", DIM)
+def _has_failed(context: RenderContext) -> bool:
+    return any(item.kind is IncidentKind.CLIENT_FAILURE for item in context.load_incidents)
 
 
 def _is_nothing_served(context: RenderContext) -> bool:
     """Return whether the latest polls found failures and no success, which rules out retries."""
     histories = [node.load for node in context.view.nodes.values()]
-    latest = list(samples_in(histories, Window(context.load_window.end_ms, ONGOING_MS)))
+    latest = list(samples_in(histories, Window(context.load_window.end_ms, LATEST_POLL_MS)))
     return any(sample.failed for sample in latest) and not any(item.counts.ok for item in latest)
 
 
 def _no_failures(context: RenderContext) -> Text:
+    window = context.load_window
     if measured := [run for run in context.charted_runs if run.samples]:
-        return Text(f"no failed requests reported by {name_clients(measured)}", DIM)
+        began_ms = max(window.start_ms, min(run.samples[0].began_ms for run in measured))
+        since = format_time_of_day(began_ms)
+        return Text(f"no failed requests reported by {name_clients(measured)} since {since}", DIM)
     if clients := name_clients(context.charted_runs):
         return Text(f"no workload from {clients} yet; preloading and cleanup are not charted", DIM)
     histories = [node.load for node in context.view.nodes.values()]
-    busy = [sample for sample in samples_in(histories, context.load_window) if not sample.is_idle]
+    busy = [sample for sample in samples_in(histories, window) if not sample.is_idle]
+    since = format_time_of_day(context.counted_since_ms or window.start_ms)
     if any(sample.is_estimate for sample in busy):
-        return Text("no failed attempts in the sample", DIM)
-    if busy:  # Failures from before the first poll would be in the events.
-        return Text("the nodes have reported no failed attempts", DIM)
-    since_ms = context.counted_since_ms
-    since = "" if since_ms is None else f" since {format_time_of_day(since_ms)}"
-    return Text(f"the nodes have reported no requests{since}", DIM)
-
-
-def _unmeasured(context: RenderContext, incidents: Sequence[Incident]) -> list[Incident]:
-    """Return the incidents that no run of kvctl's own clients has measured throughout."""
-    measured = [span for run in context.view.client_runs.values() for span in run.measured_spans]
-    return _outside(measured, incidents)
-
-
-def _outside(spans: Sequence[Span], incidents: Sequence[Incident]) -> list[Incident]:
-    return [item for item in incidents if not any(span.covers(item.span) for span in spans)]
-
-
-# ---------------------------------------------------------------- shared wording
-
-
-def _is_ongoing(context: RenderContext, incident: Incident) -> bool:
-    if incident.clients and not _is_measuring(context):
-        return False
-    return context.load_window.end_ms - incident.span.ended_ms <= ONGOING_MS
-
-
-def _alarm(badge: str, text: str, color: str = BAD) -> Text:
-    return Text.assemble((f" {badge} ", f"bold reverse {color}"), " ", (text, f"bold {color}"))
-
-
-def _count_failed(noun: str, incidents: Sequence[Incident]) -> str:
-    mark = "~" if any(incident.load.is_estimate for incident in incidents) else ""
-    return mark + pluralize(sum(incident.failed for incident in incidents), noun)
-
-
-def _total_length(description: str, incidents: Sequence[Incident]) -> str:
-    return f"{_length(*(incident.span for incident in incidents))} {description}"
-
-
-def _past(summary: str, incident: Incident, color: str) -> Text:
-    began = format_time_of_day(incident.span.began_ms)
-    return Text.assemble((f"{summary} {_length(incident.span)}", f"bold {color}"), f" from {began}")
-
-
-def _length(*spans: Span) -> str:
-    return format_duration(max(1, round(sum(span.duration_ms for span in spans) / 1000)))
+        return Text(f"no failed attempts in the nodes' sample since {since}", DIM)
+    absent = "failed attempts" if busy else "requests"
+    return Text(f"the nodes have reported no {absent} since {since}", DIM)

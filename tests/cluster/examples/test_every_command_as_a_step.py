@@ -42,7 +42,9 @@ def allowed_steps(redis_port: int = 0, http_port: int = 0) -> list[dict[str, Any
         step("batch", input={"count": 2, "line": "put k$n v"}),
         *succeeding("batch", "get k2 --wait 1m"),
         step("get absent --wait 0.1s", exit=124),
-        *succeeding("where k", "inspect k", "why k", "ring", "gossip", "logs", "events"),
+        *succeeding(
+            "where k", "inspect k", "why k", "ring", "gossip", "logs", "events", "timeline"
+        ),
         *succeeding("watch --initial --for 0.1s", "metrics", "hints", "handoff", "repair --watch"),
         *succeeding("merkle n1 n2", "backup saved", "restore saved --replace", "flush", "compact"),
         *succeeding("salvage n1", "recover", "exec -- true", "bench --time 0.2s"),

@@ -45,7 +45,9 @@ def successes(view: ClusterView) -> int:
 
 
 def failures(view: ClusterView) -> int:
-    return sum(incident.failed for incident in client_failures(view))
+    return sum(
+        incident.failed for incident in client_failures(view.client_runs.values(), view.at_ms)
+    )
 
 
 def have_ended(view: ClusterView) -> bool:

@@ -36,7 +36,7 @@ def test_a_timeline_row_has_the_time_color_and_nodes_of_its_events() -> None:
         event("n5", 1, "member_down", at_ms=BEGAN_MS + 1499, member="n1", observers=["n4", "n5"]),
         event("n2", 3, "merkle_built", at_ms=BEGAN_MS + 1600, keys=7),
         cluster_observation((*NAMES, "gone")),
-        event("gone", 1, "node_started", at_ms=BEGAN_MS + 1700),
+        event("gone", 1, "rebuild_finished", at_ms=BEGAN_MS + 1700),
         cluster_observation(),
     ]
 
@@ -105,7 +105,9 @@ def test_timeline_rows_follow_new_events_and_the_filter() -> None:
             return [row.cells[2].text for row in page.table.rows], hidden
 
         (repairs, links), hidden = await shown()
-        assert "2 keys" in repairs and links.startswith("2 links are late") and hidden == ["1"]
+        assert (
+            "2 keys" in repairs and links.startswith("links n1<>n2, n2<>n3 are") and hidden == ["1"]
+        )
         assert "CLOCK" in dashboard.text, "the terminal is just tall enough for the details"
         await dashboard.observe(late("n4", 300))
         (_, node), _ = await shown()
@@ -122,7 +124,7 @@ def test_timeline_rows_follow_new_events_and_the_filter() -> None:
 
 
 def test_the_details_of_an_event_tell_its_causes_and_what_is_unknown() -> None:
-    without_clock = replace(event("n5", 1, "node_started", at_ms=BEGAN_MS + 2000), clock={})
+    without_clock = replace(event("n5", 1, "rebuild_finished", at_ms=BEGAN_MS + 2000), clock={})
 
     async def scenario(dashboard: Dashboard) -> None:
         app = dashboard.app

@@ -50,10 +50,10 @@ def test_timeline_shows_causal_predecessors_and_filters_by_text() -> None:
         await dashboard.press("6", "up", "up", "up")
         assert "CLOCK n1:1 n3:1" in dashboard.text
         assert "AFTER n3 node_started (event 1)" in dashboard.text
-        await dashboard.observe(event("n5", 1, "node_started", at_ms=BEGAN_MS + 1200))
+        await dashboard.observe(event("n5", 1, "rebuild_finished", at_ms=BEGAN_MS + 1200))
         assert "n1 member_alive" in dashboard.text and "paused (press End" in dashboard.text
         await dashboard.press("end")
-        assert "n5 node_started" in dashboard.text and "paused (press End" not in dashboard.text
+        assert "n5 rebuild_finished" in dashboard.text and "paused (press End" not in dashboard.text
         await dashboard.observe(event("n5", 2, "member_left", at_ms=BEGAN_MS + 1300))
         assert "n5 member_left" in dashboard.text
 

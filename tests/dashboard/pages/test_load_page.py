@@ -84,7 +84,7 @@ def test_the_chart_and_the_timeline_say_whose_requests_failed(
             assert text in dashboard.text
         assert [row.key for row in dashboard.app.page.table.rows] == ["n1", "n2", "n3"]
         await dashboard.press("6", "v")
-        assert "15 requests from T failed in 5s" in dashboard.text
+        assert "15 requests from T failed within 5s, ongoing" in dashboard.text
         assert "counted by the clients: 10 rejected, 5 unknown" in dashboard.text
         await dashboard.press("v", "E", "enter")
         assert "10 rejected, 5 unknown" in dashboard.text, "the menu has them too"

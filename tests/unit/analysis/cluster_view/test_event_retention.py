@@ -11,9 +11,9 @@ from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX, ClusterView
 from kvctl.analysis.happened_before import sort_causally
+from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.dashboard.feeds.event_reader import EventReader
 from kvctl.dashboard.feeds.recorder import EVENTS_PER_S_MAX, FeedRecorder
-from kvctl.dashboard.model.timeline_rows import folded_rows
 from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EVENT_FILE
@@ -23,7 +23,7 @@ from tests.unit.analysis.timeline.incidents import History, two_kills
 
 
 def rows(events: Sequence[NodeEvent]) -> list[tuple[int, str]]:
-    return [(row.at_ms, row.text) for row in folded_rows(sort_causally(events))]
+    return [(row.at_ms, row.text) for row in timeline_rows(sort_causally(events), now_ms=0)]
 
 
 def test_a_long_outage_keeps_its_cause_and_its_exact_totals() -> None:

@@ -4,20 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.timeline.failure_periods import (
-    BACKLOG_MS,
-    PAUSE_MS_MIN,
-    PERIOD_GAP_MAX_MS,
-    Span,
-    follows_pause,
-)
+from kvctl.analysis.timeline.failure_periods import BACKLOG_MS, PAUSE_MS_MIN, Span, follows_pause
 from tests.unit.analysis.cluster_view.scripted_cluster import event
 
 
-@pytest.mark.parametrize(
-    ("excess_ms", "covers"), [(PERIOD_GAP_MAX_MS, True), (PERIOD_GAP_MAX_MS + 1, False)]
-)
-def test_a_period_covers_another_that_exceeds_it_by_at_most_a_gap(
+@pytest.mark.parametrize(("excess_ms", "covers"), [(1000, True), (1001, False)])
+def test_a_period_covers_another_that_exceeds_it_by_at_most_a_second(
     excess_ms: int, covers: bool
 ) -> None:
     period = Span(10_000, 20_000)

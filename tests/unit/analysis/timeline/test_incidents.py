@@ -79,7 +79,9 @@ def test_the_run_that_reported_longest_ago_is_forgotten_first() -> None:
 def test_a_waiting_request_does_not_backdate_failures_while_others_succeed() -> None:
     row = {**HEALTHY, "rejected": 1, "oldest_waiting_ms": 5000}
     view = ScriptedLoad().run(9, n1=SERVING).clients(a=row).run(1, n1=SERVING).context().view
-    assert [incident.span for incident in client_failures(view)] == [Span(to_ms(9), to_ms(10))]
+    assert [
+        incident.span for incident in client_failures(view.client_runs.values(), view.at_ms)
+    ] == [Span(to_ms(9), to_ms(10))]
 
 
 @pytest.mark.parametrize(("first", "cuts"), [(0, 1), (3, 0)])
@@ -96,7 +98,7 @@ def test_an_older_node_has_an_incident_only_if_attempts_failed(
     at_ms = BEGAN_MS + 2000
     sampled = (replace(put_observation("k", at_ms), outcome=outcome),)
     response = replace(node_response("n1", at_ms), operations=sampled, answered=300)
-    incidents = failed_attempts(view_after(*all_up(), response))
+    incidents = failed_attempts(view_after(*all_up(), response), at_ms)
     assert [incident.failed for incident in incidents] == failed
 
 
@@ -124,9 +126,9 @@ def test_a_malformed_report_is_not_merged() -> None:
 def test_a_stall_that_ends_in_failures_is_dated_from_when_it_began() -> None:
     load = ScriptedLoad().run(9, n1=SERVING).clients(a={"oldest_waiting_ms": 1400}).run(1, n1=IDLE)
     view = load.clients(a={"unknown": 1}).run(1, n1=IDLE).context().view
-    assert [incident.span for incident in client_failures(view)] == [
-        Span(to_ms(9) - 400, to_ms(11))
-    ]
+    assert [
+        incident.span for incident in client_failures(view.client_runs.values(), view.at_ms)
+    ] == [Span(to_ms(9) - 400, to_ms(11))]
 
 
 @pytest.mark.parametrize(
@@ -146,8 +148,8 @@ def test_a_slowdown_depends_on_the_usual_latency_and_on_how_long_it_lasts(
     load = ScriptedLoad().clients(a={**HEALTHY, "p99_ms": usual_ms}).run(3, n1=SERVING)
     view = load.clients(a={**HEALTHY, "p99_ms": p99_ms}).run(seconds, n1=SERVING).context().view
     expected = [Span(to_ms(3), to_ms(3 + seconds))] if is_slow else []
-    assert [incident.span for incident in client_slowdowns(view, BEGAN_MS)] == expected
-    assert client_slowdowns(view, since_ms=to_ms(3 + seconds)) == []
+    assert [incident.span for incident in client_slowdowns(view, BEGAN_MS, view.at_ms)] == expected
+    assert client_slowdowns(view, to_ms(3 + seconds), view.at_ms) == []
 
 
 @pytest.mark.parametrize(
@@ -157,7 +159,9 @@ def test_a_nodes_slowdown_must_last_or_be_severe_and_peaks_at_its_buckets_lower_
     took_ms: int, seconds: int, peaks_ms: list[int]
 ) -> None:
     view = ScriptedLoad().run(3, n1=SERVING).run(seconds, n1=served(100, took_ms)).context().view
-    assert [incident.peak_p99_ms for incident in node_slowdowns(view, BEGAN_MS)] == peaks_ms
+    assert [
+        incident.peak_p99_ms for incident in node_slowdowns(view, BEGAN_MS, view.at_ms)
+    ] == peaks_ms
 
 
 def test_logged_and_estimated_failures_are_listed_in_time_order() -> None:
@@ -165,7 +169,7 @@ def test_logged_and_estimated_failures_are_listed_in_time_order() -> None:
     response = replace(node_response("n1", to_ms(2)), operations=sampled, answered=300)
     history = History()
     history.fail("n2", 10, 11, rejected=5)
-    incidents = failed_attempts(view_after(*all_up(), response, *history.events))
+    incidents = failed_attempts(view_after(*all_up(), response, *history.events), to_ms(20))
     assert [incident.failed for incident in incidents] == [300, 5]
 
 
@@ -199,4 +203,4 @@ def test_a_slow_client_link_is_not_cut() -> None:
 def test_a_nodes_p99_ignores_the_slowest_percent(slow: int, count: int) -> None:
     counts = RequestCounts.total((served(100 - slow), served(slow, 2000)))
     view = ScriptedLoad().run(3, n1=SERVING).run(1, n1=counts).context().view
-    assert len(node_slowdowns(view, BEGAN_MS)) == count
+    assert len(node_slowdowns(view, BEGAN_MS, view.at_ms)) == count

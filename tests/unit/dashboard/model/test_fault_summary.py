@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.timeline.fault_shapes import partition_groups
 from kvctl.dashboard.model.fault_summary import (
     lettered_sides,
     letters_by_node,
     link_problems,
     name_sides,
-    partition_groups,
 )
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 from tests.unit.analysis.cluster_view.scripted_cluster import (

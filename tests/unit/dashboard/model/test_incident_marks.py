@@ -67,4 +67,4 @@ def test_an_incident_is_kept_for_the_five_minutes_of_the_longest_chart(
 ) -> None:
     load = ScriptedLoad().run(2, n1=REJECTING)
     load.now_ms += 1000 * age_s
-    assert len(load.run(1, n1=SERVING).context().load_incidents.failed_attempts) == count
+    assert len(load.run(1, n1=SERVING).context().load_incidents) == count

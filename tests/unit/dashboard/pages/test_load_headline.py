@@ -26,11 +26,12 @@ from tests.unit.dashboard.scripted_load import (
 )
 
 AT_NODES = "attempts failed at the nodes"
+NO_FAILURES = "no failed requests reported by bench since TIME"
 
 
-def headlines(load: ScriptedLoad) -> list[str]:
-    lines = [line.plain for line in load_headlines(load.context())]
-    assert all(len(line) <= 80 for line in lines), lines
+def headlines(load: ScriptedLoad, lines_max: int = 9) -> list[str]:
+    lines = [line.plain for line in load_headlines(load.context(), lines_max)]
+    assert all(len(line) <= 80 or "more incidents" in line for line in lines), lines
     return [re.sub(r"\d\d:\d\d:\d\d", "TIME", line).strip() for line in lines]
 
 
@@ -58,7 +59,8 @@ def test_timeouts_in_bursts_are_one_period_that_begins_with_the_stall() -> None:
             assert headlines(load)[0] == "STALLED  bench has had no response for 4s"
     load.clients(a={"ok": 900, "p99_ms": 9000}).run(1, n1=SERVING)
     assert headlines(load.clients(a=HEALTHY).run(3, n1=SERVING)) == [
-        "1,024 requests from bench failed within 20s from TIME; peak p99 9.0s"
+        "1,024 requests from bench failed within 20s from TIME",
+        "requests from bench were slow for 21s from TIME; peak p99 9.0s",
     ]
 
 
@@ -75,47 +77,49 @@ def test_an_outage_longer_than_the_history_keeps_its_total() -> None:
     assert len(load.context().view.client_runs["a"].samples) == LOAD_MAX
 
 
-def test_the_ongoing_incident_comes_first_and_then_the_worst() -> None:
+def test_the_ongoing_incident_comes_first_then_the_latest_and_the_rest_are_counted() -> None:
     load = benchmarked()
-    for count in (500, 20):
+    for count in (500, 20, 30):
         load.operator("killed", "n2").clients(a={"rejected": count}).run(2, n1=IDLE)
         load.clients(a=HEALTHY).run(9, n1=SERVING)
     assert headlines(load.clients(a={"rejected": 1}).run(1, n1=IDLE)) == [
         "FAILING  1 request from bench failed in the last 1s",
-        "2 other incidents: 1,040 failed requests",
-    ]
-    assert headlines(load.clients(a=HEALTHY).run(9, n1=SERVING)) == [
+        "60 requests from bench failed within 2s from TIME",
+        "40 requests from bench failed within 2s from TIME",
         "1,000 requests from bench failed within 2s from TIME",
-        "2 other incidents: 41 failed requests",
+    ]
+    assert headlines(load.run(1, n1=REJECTING), lines_max=2) == [
+        "FAILING  2 requests from bench failed in the last 2s",
+        "4 more incidents (1 ongoing) since TIME: 1,100 requests and 300 attempts failed",
     ]
 
 
-def test_a_short_slowdown_does_not_erase_a_long_one_and_failures_outrank_both() -> None:
+def test_a_short_slowdown_does_not_erase_a_long_one() -> None:
     load = benchmarked()
     for seconds in (12, 4):
         load.operator("paused", "n2").clients(a={"ok": 9, "p99_ms": 600}).run(seconds, n1=SERVING)
         load.clients(a=HEALTHY).run(9, n1=SERVING)
     assert headlines(load) == [
+        "requests from bench were slow for 4s from TIME; peak p99 600.0ms",
         "requests from bench were slow for 12s from TIME; peak p99 600.0ms",
-        "1 other incident: 4s of slow requests",
+        NO_FAILURES,
     ]
-    load.clients(a={"unknown": 2}).run(1, n1=IDLE).clients(a=HEALTHY).run(9, n1=SERVING)
+
+
+def test_another_clients_failures_stay_ongoing_after_those_of_the_benchmark() -> None:
+    load = benchmarked().clients(a={"ok": 9, "unknown": 3}).run(1, n1=SERVING, n2=REJECTING)
+    assert headlines(load.clients(a=HEALTHY).run(9, n1=SERVING, n2=REJECTING)) == [
+        f"ONGOING  3,000 {AT_NODES} in the last 10s",
+        "3 requests from bench failed within 1s from TIME",
+    ]
+
+
+def test_a_harmless_fault_does_not_deny_a_later_outage() -> None:
+    load = benchmarked().run(1, n1=SERVING, n2=REJECTING).run(9, n1=SERVING)
+    load.clients(a={"rejected": 318}).run(1, n1=IDLE).clients(a=HEALTHY).run(9, n1=SERVING)
     assert headlines(load) == [
-        "2 requests from bench failed within 1s from TIME",
-        "2 other incidents: 16s of slow requests",
-    ]
-
-
-def test_the_nodes_attempts_are_left_out_if_the_clients_failed_too() -> None:
-    load = benchmarked().clients(a={"rejected": 79}).run(1, n1=REJECTING)
-    assert headlines(load) == ["FAILING  79 requests from bench failed in the last 1s"]
-
-
-def test_the_nodes_attempts_count_as_an_incident_if_no_client_was_measuring() -> None:
-    load = ScriptedLoad().run(2, n1=RequestCounts(rejected=200, unknown=100)).run(9, n1=SERVING)
-    assert headlines(load.clients(a={"rejected": 1}).run(1, n1=IDLE)) == [
-        "FAILING  1 request from bench failed in the last 1s",
-        "1 other incident: 600 failed attempts",
+        "318 requests from bench failed within 1s from TIME",
+        f"300 {AT_NODES} within 1s from TIME",
     ]
 
 
@@ -123,7 +127,7 @@ def test_a_killed_benchmark_is_unknown_and_an_ended_one_is_not() -> None:
     killed = benchmarked().clients().run(9, n1=IDLE)
     assert headlines(killed)[0] == "no report from bench since TIME; later requests are unknown"
     ended = benchmarked().clients(a={**SETUP, "is_last": True}).run(1, n1=IDLE)
-    assert headlines(ended.clients().run(9, n1=IDLE)) == ["no failed requests reported by bench"]
+    assert headlines(ended.clients().run(9, n1=IDLE)) == [NO_FAILURES]
 
 
 def test_a_suspended_benchmark_does_not_blame_the_store_for_its_latency() -> None:
@@ -142,7 +146,7 @@ def test_only_the_latest_gap_is_pointed_out() -> None:
 
 def test_a_benchmark_that_is_killed_during_its_cleanup_has_reported_everything() -> None:
     load = benchmarked().clients(a=SETUP).run(1, n1=IDLE).clients().run(9, n1=IDLE)
-    assert headlines(load) == ["no failed requests reported by bench"]
+    assert headlines(load) == [NO_FAILURES]
 
 
 @pytest.mark.parametrize("last_row", [SETUP, {"ok": 1, "is_last": True}])
@@ -165,14 +169,17 @@ def test_an_outage_after_the_benchmark_has_an_unknown_cost() -> None:
 
 def test_the_failures_of_other_clients_are_not_hidden() -> None:
     load = benchmarked().run(4, n1=SERVING, n2=REJECTING)
-    assert headlines(load) == [f"1,200 {AT_NODES} while all requests from bench succeeded"]
+    assert headlines(load) == [f"ONGOING  1,200 {AT_NODES} in the last 4s", NO_FAILURES]
 
 
 def test_slowness_is_reported_with_its_peak() -> None:
     load = benchmarked().clients(a={"ok": 100, "p99_ms": 812}).run(11, n1=SERVING)
-    assert headlines(load)[0] == "SLOW  peak p99 812.0ms for requests from bench in the last 11s"
+    assert (
+        headlines(load)[0] == "SLOW  requests from bench have been slow for 11s; peak p99 812.0ms"
+    )
     assert headlines(load.clients(a=HEALTHY).run(3, n1=SERVING)) == [
-        "requests from bench were slow for 11s from TIME; peak p99 812.0ms"
+        "requests from bench were slow for 11s from TIME; peak p99 812.0ms",
+        NO_FAILURES,
     ]
 
 
@@ -197,16 +204,18 @@ def test_a_slow_preload_is_no_incident() -> None:
 def test_a_quiet_page_says_since_when_it_has_been_counting() -> None:
     load = ScriptedLoad().run(2, n1=IDLE)
     assert headlines(load) == ["the nodes have reported no requests since TIME"]
-    assert headlines(load.run(2, n1=SERVING)) == ["the nodes have reported no failed attempts"]
+    assert headlines(load.run(2, n1=SERVING)) == [
+        "the nodes have reported no failed attempts since TIME"
+    ]
 
 
 def test_rejections_are_an_alarm_only_if_nothing_succeeds() -> None:
     load = ScriptedLoad().run(4, n1=SERVING, n3=REJECTING)
-    assert headlines(load) == [f"1,200 {AT_NODES} in the last 4s; retries may succeed"]
+    assert headlines(load) == [f"ONGOING  1,200 {AT_NODES} in the last 4s"]
     assert headlines(load.run(2, n1=IDLE, n3=REJECTING)) == [
         f"FAILING  1,800 {AT_NODES} in the last 6s; none succeeds now"
     ]
-    past = [f"1,800 {AT_NODES} within 6s from TIME; cost unknown"]
+    past = [f"1,800 {AT_NODES} within 6s from TIME"]
     load.run(9, n1=SERVING)
     assert headlines(load) == headlines(load.reopened().run(2, n1=SERVING)) == past
 
@@ -255,7 +264,7 @@ def test_the_backlog_of_a_pause_raises_no_alarm_but_later_failures_do() -> None:
     load = ScriptedLoad().run(3, n1=IDLE, n2=IDLE).run(9, n1=ProcessStatus.PAUSED, n2=IDLE)
     backlog = replace(served(1, 9000), rejected=700)
     load.event("n1", "was_stalled", stalled_ms=9000).run(1, n1=backlog, n2=IDLE)
-    assert headlines(load) == ["700 attempts expired while a node was stalled"]
+    assert headlines(load) == [f"ONGOING  700 {AT_NODES} in the last 1s, after a node's stall"]
     assert headlines(load.run(3, n1=RequestCounts(rejected=1)))[0].startswith("FAILING")
 
 
@@ -266,31 +275,29 @@ def test_a_brief_stall_does_not_excuse_failures() -> None:
 
 def test_a_slow_node_is_reported_with_a_lower_bound() -> None:
     load = ScriptedLoad().run(5, n1=SERVING).run(11, n1=served(100, 800))
-    assert headlines(load) == ["SLOW  peak p99 over 700.0ms at a node in the last 11s"]
+    assert headlines(load) == ["SLOW  a node has been slow for 11s; peak p99 over 700.0ms"]
     assert headlines(load.run(3, n1=SERVING))[0].startswith("a node was slow for 11s")
 
 
-def test_the_other_incidents_are_added_up_by_kind() -> None:
+def test_incidents_of_different_kinds_are_listed_latest_first() -> None:
     load = ScriptedLoad().run(5, n1=SERVING).run(4, n1=served(100, 800)).run(9, n1=SERVING)
     load.event("n1", "fault_set", fault="f1", fault_kind="link", links=["n1>client"], drop=True)
     load.run(6, n1=SERVING).event("n1", "fault_lifted", fault="f1").run(9, n1=SERVING)
     load.operator("killed", *NAMES).run(7).event("n1", "node_started").run(9, n1=SERVING)
     load.clients(a={"rejected": 1}).run(1, n1=IDLE)
-    assert load_headlines(load.context())[1].plain == (
-        "3 other incidents: 8s without responses, 6s with a client link cut, 4s with a slow node"
-    )
-
-
-def test_a_long_quiet_history_needs_no_start_time() -> None:
-    load = ScriptedLoad().run(40, n1=IDLE, n2=IDLE, n3=IDLE)
-    assert headlines(load) == ["the nodes have reported no requests"]
+    assert headlines(load)[1:] == [
+        "no node responded for 8s from TIME; cost to clients unknown",
+        "a client link was cut for 6s from TIME; cost to clients unknown",
+        "a node was slow for 4s from TIME; peak p99 over 700.0ms",
+    ]
+    assert headlines(load, lines_max=3)[2] == "2 more incidents since TIME"
 
 
 def test_failures_that_no_poll_has_confirmed_do_not_rule_out_retries() -> None:
     load = ScriptedLoad().run(3, n1=IDLE)
     span = {"first_ms": load.now_ms - 1000, "last_ms": load.now_ms}
     load.event("n2", "requests_failed", **span, rejected=5, unknown=0, causes={"no quorum": 5})
-    assert headlines(load) == [f"5 {AT_NODES} in the last 1s; retries may succeed"]
+    assert headlines(load) == [f"ONGOING  5 {AT_NODES} in the last 1s"]
 
 
 def test_the_failures_of_an_older_node_are_an_estimate() -> None:

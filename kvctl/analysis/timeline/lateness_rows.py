@@ -1,0 +1,151 @@
+"""The timeline's rows about late nodes and links.
+
+    12:00:12.241  n2 is late: n1, n3 measure a round trip of 1.4s
+    12:00:42.658  n2 is no longer late  (reported by n1,n3)
+
+A node with slow links finds its healthy peers late, so no single report can name the culprit. The
+reports are therefore replayed through the code of `kvctl status`, and each change of its verdict
+is a row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+from kvctl.analysis.diagrams.space_time import TimelineRow
+from kvctl.analysis.event_format import PACE_KINDS, integer_field
+from kvctl.engine.lateness import describe_late_node, describe_lateness, find_lateness
+from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import format_names, natural_order, summarize_list
+from kvctl_node.membership.pace import Pace
+from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
+
+QUIET_MS = 2000
+"""How long the reports must pause before they are judged. The first of a burst can mislead."""
+FIGURE_RATIO_MAX = 1.25
+"""How much a late node's or link's figure can change before it gets a new row."""
+_REPORT_KINDS = PACE_KINDS | {"peer_unreachable", "peer_reachable", "node_started"}
+_EXIT_REASONS = ("connection closed", "stopping")
+_PROMPT, _UNREACHABLE = PeerSnapshot(pace=Pace.PROMPT.label), PeerSnapshot()
+
+
+class LatenessReplay:
+    """What each node's snapshot would say about its peers, according to the events so far."""
+
+    def __init__(self, members: Collection[str], replica_timeout_ms: int) -> None:
+        self._responding = set(members)
+        self._replica_timeout_ms = replica_timeout_ms
+        self._paces: dict[tuple[str, str], PeerSnapshot] = {}
+        """The latest report of each observer about each peer that it finds late."""
+        self._unreachable: set[tuple[str, str]] = set()
+        self._commits_ms: dict[str, int] = {}
+        self._shown = find_lateness({}, replica_timeout_ms)
+        """The verdict, with the figures of the latest rows."""
+
+    def rows(self, events: Sequence[NodeEvent]) -> Iterator[TimelineRow]:
+        """Take the events from one action to the next, and yield a row for each change."""
+        burst: list[NodeEvent] = []
+        for event in events:
+            if burst and event.at_ms - burst[-1].at_ms >= QUIET_MS:
+                yield from self._judge(burst)
+                burst = []
+            self._apply(event)
+            if event.kind in _REPORT_KINDS:
+                burst.append(event)
+        if burst:
+            yield from self._judge(burst)
+
+    def _apply(self, event: NodeEvent) -> None:
+        node, peer = direction = event.node, str(event.fields.get("peer"))
+        action, member = OPERATOR_KINDS.get(event.kind), str(event.fields.get("member"))
+        if event.kind == "member_left" or (action and not action.is_recovery):
+            self._responding.discard(member)
+        elif event.kind == "node_started":  # A restart discards the measurements at both ends.
+            self._responding.add(node)
+            self._commits_ms.pop(node, None)
+            self._paces = {ends: pace for ends, pace in self._paces.items() if node not in ends}
+        elif event.kind == "peer_unreachable":
+            self._unreachable.add(direction)
+            if event.fields.get("reason") in _EXIT_REASONS:
+                self._responding.discard(peer)
+        elif event.kind == "peer_reachable":
+            self._unreachable.discard(direction)
+            self._responding.add(peer)
+        elif event.kind in PACE_KINDS:
+            self._commits_ms[peer] = integer_field(event, "commit_ms")
+            self._commits_ms[node] = integer_field(event, "own_commit_ms")
+            self._paces.pop(direction, None)
+            if event.kind == "peer_late":
+                pace, figure = str(event.fields.get("pace")), integer_field(event, "round_trip_ms")
+                self._paces[direction] = PeerSnapshot(pace=pace, round_trip_ms=figure)
+        elif action:
+            self._responding.add(member)
+
+    def _snapshot(self, name: str) -> NodeSnapshot:
+        peers = {
+            peer: _UNREACHABLE
+            if (name, peer) in self._unreachable
+            else self._paces.get((name, peer), _PROMPT)
+            for peer in self._responding.union(peer for _, peer in self._paces) - {name}
+        }
+        return NodeSnapshot(peers=peers, commit_ms=self._commits_ms.get(name))
+
+    def _judge(self, burst: Sequence[NodeEvent]) -> Iterator[TimelineRow]:
+        observers = sorted(self._responding, key=natural_order) if self._paces else ()
+        snapshots = {name: self._snapshot(name) for name in observers}
+        before, now = self._shown, find_lateness(snapshots, self._replica_timeout_ms)
+        for name in (name for name in before.nodes if name not in now.nodes):
+            yield _recovery_row(f"{name} is", burst, {name})
+        ended = [link for link in before.links if link not in now.links]
+        if ended := [link for link in ended if now.nodes.keys().isdisjoint(link)]:
+            listed = summarize_list("<>".join(link) for link in ended)
+            subject = f"link {listed} is" if len(ended) == 1 else f"links {listed} are"
+            yield _recovery_row(subject, burst, set[str]().union(*ended))
+        nodes, links = dict(now.nodes), now.links
+        for name, late in now.nodes.items():
+            old = before.nodes.get(name)
+            is_alike = old and (old.pace, bool(old.observers)) == (late.pace, bool(late.observers))
+            if old and is_alike and _is_close(old.round_trip_ms, late.round_trip_ms):
+                nodes[name] = old
+            else:
+                evidence = _evidence(burst, {name}, "peer_late")
+                source = "" if late.observers else _reporters(evidence, {name})
+                yield _row(describe_late_node(name, late) + source, evidence, {name})
+        if all(_is_close(before.links.get(link, 0), links[link]) for link in links):
+            links = {link: before.links[link] for link in links}
+        else:
+            (text,) = describe_lateness(now._replace(nodes={}), len(snapshots))
+            ends = set[str]().union(*links)
+            evidence = _evidence(burst, ends, "peer_late")
+            yield _row(text + _reporters(evidence, ends), evidence, ends)
+        self._shown = now._replace(nodes=nodes, links=links)
+
+
+def _is_close(first_ms: int, second_ms: int) -> bool:
+    return max(first_ms, second_ms) < FIGURE_RATIO_MAX * min(first_ms, second_ms)
+
+
+def _recovery_row(subject: str, burst: Sequence[NodeEvent], nodes: set[str]) -> TimelineRow:
+    """Return the row for the end of a verdict, which a node's outage can also bring about."""
+    evidence = _evidence(burst, nodes, "peer_prompt")
+    state = "no longer late" if evidence[0].kind == "peer_prompt" else "no longer reported late"
+    return _row(f"{subject} {state}{_reporters(evidence, nodes)}", evidence, nodes)
+
+
+def _evidence(burst: Sequence[NodeEvent], nodes: set[str], kind: str) -> Sequence[NodeEvent]:
+    """Return the events that involve `nodes`, and only those of `kind` if there are any."""
+    involved = [event for event in burst if nodes & {event.node, str(event.fields.get("peer"))}]
+    return [event for event in involved if event.kind == kind] or involved or burst
+
+
+def _reporters(evidence: Sequence[NodeEvent], nodes: set[str]) -> str:
+    reporters = {event.node for event in evidence}
+    others = reporters - nodes if len(nodes) == 1 else reporters
+    return f"  (reported by {format_names(others or reporters)})"
+
+
+def _row(text: str, evidence: Sequence[NodeEvent], nodes: set[str]) -> TimelineRow:
+    row = TimelineRow.of_events(escape_unprintable(text), evidence)
+    return row._replace(subject=min(nodes)) if len(nodes) == 1 else row

@@ -1,0 +1,149 @@
+"""The timeline's rows about what the nodes detected and did between two actions.
+
+Related events share a row (`kvctl.analysis.event_format`). So do rows that differ only in the node
+that they are about, which keeps a partition to one page, and the repeated outages of one node.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from kvctl.analysis.diagrams.space_time import TimelineRow
+from kvctl.analysis.event_format import (
+    OUTAGE_KINDS,
+    describe_events,
+    described_event,
+    group_events,
+    integer_field,
+    liveness_subject,
+    outage_reason,
+)
+from kvctl.analysis.happened_before import EventKey, event_key
+from kvctl.analysis.timeline.failure_periods import PERIOD_GAP_MAX_MS
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import format_names
+from kvctl.text.plural import pluralize
+from kvctl_node.protocol.events import NodeEvent
+
+_QUEUE_LENGTH = re.compile(r" \(\d+ pending\)$")
+
+
+@dataclass
+class _Fold:
+    """The events that say the same thing about one or more nodes."""
+
+    events: list[NodeEvent]
+    reporters: dict[str, set[str]]
+    """The nodes that reported on each subject."""
+
+    def stays_true_with(self, other: _Fold) -> bool:
+        """Return whether one sentence can name the subjects and reporters of both."""
+        if other.events[0].at_ms - self.events[0].at_ms > PERIOD_GAP_MAX_MS:
+            return False
+        by_subject = self.reporters | other.reporters
+        everyone = set[str]().union(*by_subject.values())
+        if "target" in self.events[0].fields:  # A total of hints, for one side of a partition.
+            return everyone.isdisjoint(by_subject)
+        return all(everyone - {name} <= found for name, found in by_subject.items())
+
+
+def reaction_rows(events: Sequence[NodeEvent], finals: Collection[EventKey]) -> list[TimelineRow]:
+    """Fold events into rows. `finals` are the `final_deliveries` of hints."""
+    by_member: defaultdict[str, list[NodeEvent]] = defaultdict(list)
+    for event in events:
+        by_member[liveness_subject(event)].append(event)
+    groups, rows = group_events(by_member.pop("", [])), []
+    for member, reports in by_member.items():
+        changes = group_events(reports)
+        repeats = changes[2:-1]
+        if sum(group[0].kind in OUTAGE_KINDS for group in repeats) > 1:
+            rows.append(_flapping_row(member, repeats))
+            del changes[2:-1]
+        for group in changes:
+            down = [event for event in group if event.kind == "member_down"]
+            groups += filter(None, ([item for item in group if item.kind != "member_down"], down))
+    groups.sort(key=lambda group: group[0].at_ms)
+    return rows + [_row(group, finals) for group in _merge_subjects(groups, finals)]
+
+
+def _flapping_row(member: str, changes: Sequence[Sequence[NodeEvent]]) -> TimelineRow:
+    outages = [group for group in changes if group[0].kind in OUTAGE_KINDS]
+    text = f"{member} was suspected {len(outages)} more times"
+    if verdicts := sum(any(item.kind == "member_down" for item in group) for group in outages):
+        text += f", and marked down {pluralize(verdicts, 'time')}"
+    text += f"  (reported by {format_names({item.node for group in outages for item in group})})"
+    events = [event for group in changes for event in group]
+    return TimelineRow.of_events(escape_unprintable(text), events)
+
+
+def _merge_subjects(
+    groups: Iterable[list[NodeEvent]], finals: Collection[EventKey]
+) -> list[list[NodeEvent]]:
+    """Merge the groups that differ only in their subject, keeping each subject's rows in order."""
+    folds: list[tuple[object, _Fold]] = []
+    next_index: defaultdict[tuple[str, bool], int] = defaultdict(int)
+    for group in groups:
+        first, member = group[0], liveness_subject(group[0])
+        claim: object = None
+        if member:
+            claim = first.kind in OUTAGE_KINDS, first.kind == "member_down", outage_reason(group)
+        elif first.kind in ("hint_stored", "hint_delivered"):
+            claim = first.kind, event_key(group[-1]) in finals
+        subject = member or str(first.fields.get("target"))
+        new = _Fold(group, {subject: {event.node for event in group}})
+        index = len(folds)
+        for earlier in reversed(range(next_index[subject, bool(member)], index) if claim else ()):
+            other_claim, fold = folds[earlier]
+            if other_claim == claim and fold.stays_true_with(new):
+                fold.events += group
+                fold.reporters |= new.reporters
+                index = earlier
+                break
+        else:
+            folds.append((claim, new))
+        next_index[subject, bool(member)] = index + 1
+    return [fold.events for _, fold in folds]
+
+
+def plain_row(group: Sequence[NodeEvent]) -> TimelineRow:
+    """Return the row for one event, or for related events that need no special wording."""
+    anchor = described_event(group) if liveness_subject(group[0]) else group[0]
+    return TimelineRow.of_events(describe_events(group), group)._replace(anchor=anchor)
+
+
+def _row(group: Sequence[NodeEvent], finals: Collection[EventKey]) -> TimelineRow:
+    nodes = format_names({event.node for event in group})
+    # Neither a queue's length nor the number of records adds up with the counts of hints.
+    if event_key(group[-1]) in finals:
+        hints = pluralize(sum(integer_field(event, "count") for event in group), "hint")
+        targets = format_names({str(event.fields.get("target")) for event in group})
+        text = escape_unprintable(f"{targets} caught up on {hints} from {nodes}")
+    elif group[0].kind == "hint_stored":
+        text = _QUEUE_LENGTH.sub("", describe_events(group))
+    elif group[0].kind == "copies_brought_home":
+        text = escape_unprintable(f"{nodes} finished handoff to the primary replicas")
+    else:
+        return plain_row(group)
+    return TimelineRow.of_events(text, group)
+
+
+def final_deliveries(events: Sequence[NodeEvent]) -> Iterator[EventKey]:
+    """Yield the deliveries that left no node with hints for the target, unless some were lost."""
+    holders: defaultdict[str, set[str]] = defaultdict(set)
+    incomplete: set[str] = set()
+    for event in events:
+        target = str(event.fields.get("target"))
+        if event.kind == "hint_dropped":
+            incomplete.add(target)
+        elif event.kind in ("hint_stored", "hint_delivered"):
+            if event.fields.get("queued") == 0:
+                holders[target].discard(event.node)
+            else:
+                holders[target].add(event.node)
+            if event.kind == "hint_delivered" and not holders[target]:
+                if target not in incomplete:
+                    yield event_key(event)
+                incomplete.discard(target)

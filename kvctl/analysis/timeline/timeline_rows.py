@@ -1,0 +1,116 @@
+"""The rows of the timeline, which give an incident's cause, detection, cost and recovery.
+
+    12:00:10.080  operator killed n2,n3
+    12:00:10      1,500 requests from bench failed within 15s
+    12:00:10.089  n2,n3 are suspect: connection closed  (reported by n1)
+    12:00:10.093  4,512 attempts failed at n1 within 15s: no quorum  (4,512 rejected)
+    12:00:24.535  operator started n2,n3
+    12:00:25.565  n2,n3 caught up on 3,342 hints from n1  (within 2s)
+
+These invariants hold however the faults overlap:
+
+* Every event is in a row. A row is dated at its first event, and says how long its events span.
+* The nodes' reactions are folded only between one action and the next, so that every row of them
+  describes one state of the faults.
+* A period of failures is about the entire cluster, and has one row with its total. The requests
+  that a client counted and the attempts that the nodes counted never share or replace a row.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right, insort_left
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from operator import attrgetter
+
+from kvctl.analysis.cluster_view.snapshot import ClientRun
+from kvctl.analysis.diagrams.space_time import ClientRow, TimelineEntry, TimelineRow
+from kvctl.analysis.event_format import PACE_KINDS, is_routine
+from kvctl.analysis.happened_before import event_key
+from kvctl.analysis.timeline.action_rows import action_rows
+from kvctl.analysis.timeline.failure_periods import failure_periods, read_failures
+from kvctl.analysis.timeline.incidents import Incident, client_failures
+from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS, Action, find_actions
+from kvctl.analysis.timeline.lateness_rows import LatenessReplay
+from kvctl.analysis.timeline.reaction_rows import final_deliveries, plain_row, reaction_rows
+from kvctl.processes.client_load import ROW_INTERVAL_MS
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import format_names
+from kvctl.text.plural import pluralize
+from kvctl_node.config.sections import TimingConfig
+from kvctl_node.protocol.events import NodeEvent
+
+
+def timeline_rows(
+    events: Sequence[NodeEvent],
+    runs: Iterable[ClientRun] = (),
+    *,
+    members: Collection[str] = (),
+    now_ms: int,
+    replica_timeout_ms: int = TimingConfig().replica_timeout_ms,
+) -> list[TimelineEntry]:
+    """Return the rows for events that are in causal order, and for the failures of `runs`."""
+    actions = find_actions(events)
+    times_ms = [action.at_ms for action in actions]
+    phases: defaultdict[int, list[NodeEvent]] = defaultdict(list)
+    for event in events:
+        phases[bisect_right(times_ms, event.at_ms)].append(event)
+    joining = {item.node for item in events if item.kind == "node_started" and item.generation == 1}
+    lateness = LatenessReplay(set(members) - joining, replica_timeout_ms)
+    finals = set(final_deliveries(events))
+    logged: list[TimelineRow] = []
+    for _, phase in sorted(phases.items()):
+        logged += reaction_rows(list(filter(_is_reaction, phase)), finals)
+        logged += lateness.rows(phase)
+    timed = [*action_rows(actions), *_attempt_rows(events, now_ms)]
+    shown = {event_key(event) for row in (*logged, *timed) for event in row.events}
+    logged += [
+        plain_row([event])._replace(is_minor=True)
+        for event in events
+        if event_key(event) not in shown
+    ]
+    positions = {event_key(event): index for index, event in enumerate(events)}
+    rows: list[TimelineEntry] = [*sorted(logged, key=lambda row: positions[event_key(row.anchor)])]
+    for row in reversed(timed):  # Among rows with the same time, the last one inserted comes first.
+        insort_left(rows, row, key=attrgetter("at_ms"))
+    for outage in reversed(client_failures(runs, now_ms)):
+        rows.insert(_client_position(rows, outage, actions), _client_row(outage))
+    return rows
+
+
+def _is_reaction(event: NodeEvent) -> bool:
+    has_other_row = event.kind in INTERVENTION_KINDS or event.kind in PACE_KINDS
+    exchange = event.fields.get("trigger"), event.fields.get("state")
+    is_minor = is_routine(event) or exchange == ("background", "interrupted")
+    return not (has_other_row or is_minor or read_failures(event))
+
+
+def _attempt_rows(events: Sequence[NodeEvent], now_ms: int) -> Iterator[TimelineRow]:
+    for failures, group in failure_periods(events):
+        nodes, span = escape_unprintable(format_names({item.node for item in group})), failures.span
+        is_ongoing = span.is_open(now_ms)
+        summary = f"{pluralize(failures.count, 'attempt')} failed at {nodes}"
+        text = f"{summary} within {span.length}{', ongoing' * is_ongoing}: {failures.details}"
+        row = TimelineRow(span.began_ms, text, group, group[0], until_ms=span.ended_ms)
+        yield row._replace(failed=failures.count, is_ongoing=is_ongoing)
+
+
+def _client_row(outage: Incident) -> ClientRow:
+    span, is_ongoing = outage.span, outage.is_ongoing
+    summary = f"{pluralize(outage.failed, 'request')} from {outage.clients} failed"
+    text = f"{summary} within {span.length}{', ongoing' * is_ongoing}"
+    outcomes = ", ".join(f"{count:,} {kind}" for kind, count in outage.load.failures.items())
+    sources = tuple(sorted({run.source for run in outage.runs}))
+    return ClientRow(
+        span.began_ms, text, outcomes, span.ended_ms, sources, outage.failed, is_ongoing
+    )
+
+
+def _client_position(
+    rows: Sequence[TimelineEntry], outage: Incident, actions: Sequence[Action]
+) -> int:
+    """Place an outage after any action in its first second, since clients report only seconds."""
+    began_ms = outage.span.began_ms
+    times_ms = (action.at_ms for action in actions if action.at_ms < began_ms + ROW_INTERVAL_MS)
+    at_ms = max([began_ms, *times_ms])
+    return bisect_right(rows, at_ms, key=attrgetter("at_ms"))
