@@ -315,9 +315,11 @@ class ConflictsPage(Page):
         yield from super().explanations(context)
 
     def _selected_index(self, conflict: KeyConflict) -> int:
-        """Return the index of the selected sibling, resetting it to 0 when the key changes."""
+        """Return the index of the selected sibling. A newly selected key starts at a live one."""
         if conflict.key != self._sibling_key:
-            self._sibling_key, self._sibling_index = conflict.key, 0
+            is_live = [version.value is not None for version in conflict.versions]
+            self._sibling_key = conflict.key
+            self._sibling_index = is_live.index(True) if any(is_live) else 0
         return min(self._sibling_index, len(conflict.versions) - 1)
 
     async def action_inspect(self) -> None:

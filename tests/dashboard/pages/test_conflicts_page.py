@@ -65,9 +65,11 @@ def test_resolve_previews_detects_concurrent_changes_and_keeps_edits() -> None:
         edited = ("put", "cart:7", b"qapple\nbread\nmilk\n")
         await dashboard.play(("escape e ctrl+s", edited, "resolved the siblings of cart:7"))
         dashboard.cluster.stored = {("n3", 2): None, ("n5", 1): b"Ada"}
-        await dashboard.play(
-            ("down t enter", ("put", "user:1", None), "resolved the siblings of user:1")
-        )
+        await dashboard.press("down", "t")
+        assert "keep  n5:1" in dashboard.text, "the tombstone must not be the default"
+        await dashboard.press("escape", "left", "t")
+        assert "This deletes the key." in dashboard.text
+        await dashboard.play(("enter", ("put", "user:1", None), "resolved the siblings of user:1"))
 
         reader.queries.clear()
         for conflicts, scans in ((0, 1), (0, 1), (1, 2)):
