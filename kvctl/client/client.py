@@ -38,7 +38,7 @@ from kvctl.client.stale_reads import StaleReader
 from kvctl.client.thread_slot import ThreadSlot
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
-from kvctl.text.node_names import summarize_list
+from kvctl.text.node_names import sort_names, summarize_list
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, Quorum
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -244,7 +244,7 @@ class BaseClient:
             if pending.via not in connections:
                 raise InvalidRequestError(
                     f"unknown node {pending.via!r}",
-                    hint=f"use one of these nodes: {summarize_list(sorted(connections))}",
+                    hint=f"use one of these nodes: {summarize_list(sort_names(connections))}",
                 )
         self._request_count += 1
         if self._request_count == _REQUESTS_BEFORE_TOPOLOGY:

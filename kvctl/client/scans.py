@@ -32,7 +32,7 @@ from kvctl.client.operations import wrong_type_error
 from kvctl.client.request import FailoverPage, Page, PendingGet, PendingPage, ScanCursor
 from kvctl.client.results import GetResult, KeyOnlyResult
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.node_names import summarize_list
+from kvctl.text.node_names import sort_names, summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import OverloadedError, StoreError, UnavailableError
@@ -84,7 +84,7 @@ class ScanGaps:
         count = f"{'' if self.is_exact else 'up to '}{len(self.ranges)}"
         text = f"no read quorum for {count} of {self.total_ranges} ranges"
         if self.unreachable:
-            names = sorted(self.unreachable, key=lambda name: (len(name), name))
+            names = sort_names(self.unreachable)
             text += f" ({self.coordinator} cannot reach {summarize_list(names)})"
         return text
 

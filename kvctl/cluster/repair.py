@@ -21,7 +21,7 @@ from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
-from kvctl.text.node_names import split_list, summarize_list
+from kvctl.text.node_names import sorted_by_name, split_list, summarize_list
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl_node.config.data_centers import unknown_dc_error
@@ -193,7 +193,7 @@ def _diagnose_hints(
     silent = tuple(name for name in queried if name not in responses)
     queues = [
         replace(queue, holder=holder)
-        for holder, response in sorted(responses.items())
+        for holder, response in sorted_by_name(responses)
         for queue in response.queues
         if queue.count
     ]

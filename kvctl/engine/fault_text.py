@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvctl.engine.link_selectors import format_links as format_link_pairs
 from kvctl.text.durations import format_duration
+from kvctl.text.node_names import sort_names
 from kvctl_node.protocol.link_fault import LinkFault
 
 LINKS_SHOWN_MAX = 6
@@ -11,7 +12,7 @@ LINKS_SHOWN_MAX = 6
 
 def format_links(fault: LinkFault) -> str:
     """Format a fault's links as `n1<>n2 n1>n3`, or else its nodes, abbreviating long lists."""
-    links = fault.nodes or format_link_pairs(fault.links)
+    links = sort_names(fault.nodes or ()) or format_link_pairs(fault.links)
     if len(links) > LINKS_SHOWN_MAX:
         return f"{' '.join(links[:LINKS_SHOWN_MAX])} and {len(links) - LINKS_SHOWN_MAX} more"
     return " ".join(links)

@@ -27,7 +27,7 @@ from types import MappingProxyType
 import msgspec
 
 from kvctl.engine.node_selectors import check_names, expand_selectors
-from kvctl.text.node_names import split_list
+from kvctl.text.node_names import natural_order, split_list
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, Link
 
@@ -181,10 +181,10 @@ def format_links(links: Iterable[Link]) -> list[str]:
     """Return expressions for the links, in the syntax that `parse_links` accepts."""
     link_set = set(links)
     expressions = []
-    for sender, receiver in sorted(link_set):
+    for sender, receiver in sorted(link_set, key=lambda link: [*map(natural_order, link)]):
         if (receiver, sender) not in link_set:
             expressions.append(f"{sender}>{receiver}")
-        elif sender < receiver:
+        elif natural_order(sender) < natural_order(receiver):
             expressions.append(f"{sender}<>{receiver}")
     return expressions
 

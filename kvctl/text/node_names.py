@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import TypeVar
 
+from kvctl_node.config.node_order import natural_order as natural_order  # noqa: PLC0414 - re-exported
+from kvctl_node.config.node_order import sort_names as sort_names  # noqa: PLC0414 - re-exported
 from kvctl_node.errors import InvalidRequestError
+
+T = TypeVar("T")
 
 
 def split_list(values: str | Iterable[str] | None) -> list[str]:
@@ -31,17 +36,14 @@ _EXAMPLES = 5
 _SUBJECTS_MAX = 3
 
 
-def natural_order(name: str) -> tuple[str, int, str]:
-    """Return a sort key that compares a name's trailing digits numerically."""
-    letters = name.rstrip("0123456789")
-    digits = name[len(letters) :]
-    # `int` raises `ValueError` for thousands of digits, so only the first ones count.
-    return letters, int(digits[:100] or 0), name
+def sorted_by_name(by_node: Mapping[str, T]) -> list[tuple[str, T]]:
+    """Return a mapping's items in the natural order of their node names."""
+    return sorted(by_node.items(), key=lambda item: natural_order(item[0]))
 
 
 def format_names(names: Iterable[str]) -> str:
     """Format names as `n1,n2,n3`, collapsing consecutive names in a long list to `n1..n9`."""
-    ordered = sorted(names, key=natural_order)
+    ordered = sort_names(names)
     if len(ordered) <= LISTED_MAX:
         return ",".join(ordered)
     runs: list[list[str]] = []

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from kvctl.analysis.event_format import describe_events
 from kvctl.analysis.keys.write_clock import Dot, Numbering, WriteClock, clock_of_spans
 from kvctl.text.dots import format_dot
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
 from kvctl_node.causality.causal_context import split_actor
 from kvctl_node.protocol.events import NodeEvent
 
@@ -314,7 +314,7 @@ def _renumbering_facts(write: Write) -> Iterator[str]:
 
 def _acknowledgment_facts(write: Write, noun: str) -> Iterator[str]:
     yield f"{join_with_and(write.acked) or 'No replica'} acknowledged the {noun}."
-    for holder, primary in sorted(write.hinted.items()):
+    for holder, primary in sorted_by_name(write.hinted):
         yield f"{holder} acted as a fallback node for {primary} and stored a hint."
     if not write.is_sure:
         yield f"{write.node} could not confirm the {noun}, and replied that the outcome is unknown."
@@ -347,9 +347,9 @@ def _describe_cut(write: Write, other: Write) -> str:
     or that it bypassed. Return "" if there were no such nodes.
     """
     holders = {other.node, *other.acked}
-    if unreachable := sorted(holders.intersection(write.away)):
+    if unreachable := sort_names(holders.intersection(write.away)):
         return f"{write.node} could not reach {' or '.join(unreachable)} at the time."
-    if bypassed := sorted(holders.intersection(write.bypassed)):
+    if bypassed := sort_names(holders.intersection(write.bypassed)):
         return (
             f"{write.node} bypassed {join_with_and(bypassed)}, which had been responding too late."
         )

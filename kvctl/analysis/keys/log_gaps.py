@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.events import NodeEvent
 
@@ -42,6 +42,7 @@ class LogGaps:
             writes = pluralize(self._skipped_writes, "write")
             yield f"under load, the nodes left at least {writes} (of any key) out of their logs"
         if self._truncated:
-            yield f"some events of {join_with_and(sorted(self._truncated))} are no longer on disk"
-        if departed := sorted(self._departed - self._last_by_node.keys()):
+            truncated = join_with_and(sort_names(self._truncated))
+            yield f"some events of {truncated} are no longer on disk"
+        if departed := sort_names(self._departed - self._last_by_node.keys()):
             yield f"the events of removed nodes ({', '.join(departed)}) have been deleted"

@@ -23,7 +23,7 @@ from kvctl.processes.logs import read_events
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import join_with_and, summarize_list
+from kvctl.text.node_names import join_with_and, sort_names, summarize_list
 from kvctl_node.membership.bypass import can_bypass
 from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.protocol.events import NodeEvent
@@ -216,7 +216,7 @@ def explain_suspicion_causes(
     for member, node in nodes.items():
         if node.state in _PROCESS_MESSAGES:
             yield _PROCESS_MESSAGES[node.state].format(member, node.reason.rstrip("."))
-    running = sorted(member for member, node in nodes.items() if node.state == UP)
+    running = sort_names(member for member, node in nodes.items() if node.state == UP)
     if not running:
         return
     links = {*product(viewers, running), *product(running, viewers)}

@@ -22,6 +22,7 @@ from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import OutputFormat, Table, escape_line
+from kvctl.text.node_names import sort_names, sorted_by_name
 from kvctl_node.membership.bypass import assign_prompt_slots
 from kvctl_node.ring.preference_list import PreferenceList
 
@@ -134,7 +135,7 @@ def _note_unreachable(
     silent = set(run.engine.config.names).difference(responding)
     if any(silent.intersection(placement.primaries) for placement in placements):
         # List every silent node, not only the replicas, because none can act as a fallback node.
-        names = sorted(silent)
+        names = sort_names(silent)
         command = f"kvctl where KEY --without {','.join(names)}"
         run.out.note_if_table(
             f"no response from {', '.join(names)}; run `{command}` to see the fallback nodes"
@@ -158,10 +159,12 @@ def _note_bypassed(run: Invocation, placements: Sequence[PlaceDocument]) -> None
         for slot in assign_prompt_slots(preference, silent, lateness.slow_nodes, config.centers):
             if slot.hinted and slot.node and slot.primary not in silent:
                 fallbacks[slot.primary].add(slot.node)
-    for name, nodes in sorted(fallbacks.items()):
+    for name, nodes in sorted_by_name(fallbacks):
         late = lateness.nodes.get(name)
         cause = describe_late_node(name, late) if late else f"{name} is too late"
-        run.out.note_if_table(f"{cause}; requests bypass it, and use {', '.join(sorted(nodes))}")
+        run.out.note_if_table(
+            f"{cause}; requests bypass it, and use {', '.join(sort_names(nodes))}"
+        )
 
 
 def _format_replicas(placement: PlaceDocument) -> str:

@@ -29,7 +29,7 @@ from kvctl.processes.logs import read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
 from kvctl.text.dots import format_dot
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.causal_context import highest_by_actor, split_actor
 from kvctl_node.causality.dvvset import encode_object
@@ -138,7 +138,7 @@ def _describe_current_state(
         yield "The key was deleted; the newest version that was found is a tombstone."
     elif copies.merged.siblings:
         yield "The newest data that was found has expired."
-    elif checked := sorted(copy.node for copy in nodes if copy.result == "no copy"):
+    elif checked := sort_names(copy.node for copy in nodes if copy.result == "no copy"):
         yield f"The key was not found on {join_with_and(checked)}."
     if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
         yield f"This includes the files of {join_with_and(offline)}, which reads cannot reach now."
@@ -206,7 +206,7 @@ def _describe_stale_read(run: Invocation, result: GetResult) -> Iterator[str]:
     yield f"A get has no read quorum: {describe_staleness(result)}."
     yield (
         f"With allow_stale on, it returns the possibly stale copy on "
-        f"{join_with_and(sorted(result.replied))}: {values}"
+        f"{join_with_and(sort_names(result.replied))}: {values}"
     )
 
 
@@ -253,13 +253,13 @@ def _describe_absence(result: GetResult) -> str:
         return "The key was deleted; the newest version that the read found is a tombstone."
     if is_tombstone(result):  # A record remains, but the read hid all of its versions.
         return "The newest data that the read found has expired."
-    return f"The key was not found on {join_with_and(sorted(result.replied))}."
+    return f"The key was not found on {join_with_and(sort_names(result.replied))}."
 
 
 def _describe_stale(result: GetResult) -> Iterator[str]:
     """Name the primary replicas whose records differed from the result of a read with `explain`."""
     explanation = result.explanation or {}
-    for node, answer in sorted(explanation["answers"].items()):
+    for node, answer in sorted_by_name(explanation["answers"]):
         if node in explanation["repair"]:
             yield f"{node} was stale, and got a read repair because a node runs an old release."
         elif node in explanation["primaries"] and not answer["current"]:

@@ -19,7 +19,7 @@ from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import MISSED_WRITE, describe_waits
 from kvctl_node.config import QuorumConfig
@@ -265,7 +265,7 @@ def explain_gossip(
             yield f"If a write can proceed without {subjects}, its coordinator stores a hint."
         yield from details(members, viewers)
     suspected = {member for members in suspicions.values() for member in members}
-    if unnoticed := sorted(set(silent) - suspected):
+    if unnoticed := sort_names(set(silent) - suspected):
         yield (
             f"{join_with_and(unnoticed)} did not respond to this command, but no row shows that "
             f"yet; detecting a failure can take {window} or more."

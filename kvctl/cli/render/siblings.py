@@ -13,6 +13,7 @@ from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, Output, Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.dots import format_dot
+from kvctl.text.node_names import sort_names, sorted_by_name
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -112,10 +113,10 @@ def show_put(
         f"{verb} {result.text} on {', '.join(result.acked)} "
         f"(coordinator {result.coordinator}, {order})"
     )
-    for holder, primary in sorted(result.hinted.items()):
+    for holder, primary in sorted_by_name(result.hinted):
         run.out.note_if_table(f"fallback node {holder} stored a hint for {primary}")
-    for holder in sorted({*result.away.values()} - {*result.hinted}):
-        absent = sorted(
+    for holder in sort_names({*result.away.values()} - {*result.hinted}):
+        absent = sort_names(
             replica for replica, hint_holder in result.away.items() if hint_holder == holder
         )
         are, them = ("is", "it") if len(absent) == 1 else ("are", "them")
@@ -171,7 +172,7 @@ def conflict_hint(result: GetResult) -> str:
 
 
 def format_clock(version: Sequence[tuple[str, int]]) -> str:
-    return " ".join(map(format_dot, version))
+    return " ".join(map(format_dot, sorted_by_name(dict(version))))
 
 
 def describe_dot(dot: str) -> str:

@@ -13,7 +13,7 @@ from kvctl.cli.request_explanation.evidence import Evidence, Operation
 from kvctl.cli.request_explanation.storage_paths import read_paths, write_explanation
 from kvctl.cli.request_explanation.text import explain_request
 from kvctl.terminal.display import terminal_width
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ def explain_read(run: Invocation, traced: RequestTrace, read: Callable[[], GetRe
     if result.possibly_stale and not run.out.is_json:
         # The trace is that of the request that missed its quorum.
         _print(run, _gather(traced, "read", UnavailableError("read quorum not met")))
-        responded = join_with_and(sorted(result.replied))
+        responded = join_with_and(sort_names(result.replied))
         run.out.explain([f"The client then fell back on a stale read from {responded}."])
     elif not run.out.is_json:
         _print(run, _gather(traced, "read", result))

@@ -11,7 +11,7 @@ from kvctl.cli.request_explanation.rows import has_stored
 from kvctl.client import GetResult, PutResult
 from kvctl.client.results import stored_object
 from kvctl.text.dots import format_dot
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
 from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.register import decode_proposal
@@ -57,7 +57,9 @@ def _describe_absence(result: GetResult, facts: RequestFacts | None) -> str:
     # The result omits expired versions, but its causal context still covers them.
     visible = stored_object(result)
     if not (visible.siblings or visible.context.vector or visible.context.detached):
-        return f"The read found no record of the key on {join_with_and(sorted(result.replied))}."
+        return (
+            f"The read found no record of the key on {join_with_and(sort_names(result.replied))}."
+        )
     expired = f"passed its TTL, by {result.coordinator}'s estimate of the cluster time"
     if not visible.siblings:
         return f"The newest data that the read found has expired: it has {expired}."
@@ -71,19 +73,19 @@ def describe_blind_spots(result: GetResult, facts: RequestFacts) -> Iterator[str
     heard = {node: read for node, read in facts.reads.items() if read.reply == "done"}
     ahead = [
         node
-        for node, read in sorted(heard.items())
+        for node, read in sorted_by_name(heard)
         if compare(read.content or b"", facts.content) is Standing.MISSED
     ]
     if ahead:
         yield f"The result misses a version that is stored on {join_with_and(ahead)}."
     unheard = [
         node
-        for node in sorted(facts.primaries)
+        for node in sort_names(facts.primaries)
         if node not in heard or not heard[node].is_authoritative
     ]
     fallbacks = []
     if facts.unreachable or facts.stand_ins or not result.found:
-        for node in sorted(set(facts.others) - heard.keys()):
+        for node in sort_names(set(facts.others) - heard.keys()):
             if node in replicas_in_move(facts) or node in facts.transitional:
                 unheard.append(node)
             else:
@@ -136,7 +138,7 @@ def _describe_write(evidence: Evidence, result: PutResult) -> Iterator[str]:
     facts, operation = evidence.facts, evidence.operation
     # An acknowledgment from another data center can arrive in time and yet not count.
     writes = None if facts is None else find_tally(facts, "write")
-    nodes = join_with_and(sorted(result.acked if writes is None else writes.counted))
+    nodes = join_with_and(sort_names(result.acked if writes is None else writes.counted))
     if result.revision:
         yield f"Paxos chose the {operation} as revision {result.revision}."
         return
@@ -208,4 +210,4 @@ def _find_holders(evidence: Evidence) -> list[str]:
         for node, write in attempt.writes.items():
             if has_stored(evidence, write):
                 holders.add(node)
-    return sorted(holders)
+    return sort_names(holders)

@@ -13,7 +13,7 @@ from kvctl.cli.request_explanation.evidence import (
 )
 from kvctl.cli.request_explanation.records import Standing, compare, describe_record
 from kvctl.cli.request_explanation.storage_paths import describe_read_path, describe_write_path
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names
 from kvctl_node.protocol.request_facts import Exchange, RequestFacts
 from kvctl_node.protocol.storage_paths import ReadPath, WritePath
 
@@ -41,7 +41,7 @@ def build_rows(evidence: Evidence, facts: RequestFacts) -> list[Row]:
     non_primaries = involved - set(facts.primaries)
     return [
         Row(node, _describe_counted(facts, node), "; ".join(_clauses(evidence, facts, node)))
-        for node in (*sorted(facts.primaries), *sorted(non_primaries))
+        for node in (*sort_names(facts.primaries), *sort_names(non_primaries))
     ]
 
 

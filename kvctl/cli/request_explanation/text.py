@@ -15,7 +15,7 @@ from kvctl.cli.request_explanation.storage_paths import (
     write_paths,
 )
 from kvctl.client import GetResult
-from kvctl.text.node_names import join_with_and
+from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
 from kvctl.text.wrap import wrap_text
 from kvctl_node.errors import StoreError
@@ -70,7 +70,7 @@ def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
     elif facts.tallies:
         needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
         yield f"It needed {', and '.join(needs)}."
-        if awaited := sorted({*facts.tallies[0].awaited} - {coordinator}):
+        if awaited := sort_names({*facts.tallies[0].awaited} - {coordinator}):
             reason = _describe_await_reason(facts.await_reason)
             yield f"It also had to wait for {join_with_and(awaited)}, because {reason}."
     if _was_retried(evidence):
@@ -114,8 +114,8 @@ def _describe_quorum(facts: RequestFacts, tally: Tally) -> str:
     elif second and facts.old_and_new is not None:
         old, new = facts.old_and_new
         sets = [
-            f"the old replicas ({', '.join(sorted(old))})",
-            f"the new replicas ({', '.join(sorted(new))})",
+            f"the old replicas ({', '.join(sort_names(old))})",
+            f"the new replicas ({', '.join(sort_names(new))})",
         ]
         if set(facts.primaries) != set(old):  # Reads have switched to the new replicas.
             sets.reverse()
@@ -186,7 +186,7 @@ def _rows_without_facts(evidence: Evidence) -> list[Row]:
     paths = write_paths(evidence.spans, outcome)
     return [
         Row(node, "yes", describe_write_path(paths[node], "the write"))
-        for node in sorted(outcome.acked)
+        for node in sort_names(outcome.acked)
     ]
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import HomeError, NodeStartError
-from kvctl.text.node_names import summarize_list
+from kvctl.text.node_names import sort_names, summarize_list
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.disk.access import check_access, translate_os_error
@@ -86,7 +86,9 @@ def warn_of_recovery(state: LockedState, since_ms: int) -> None:
         if note.is_loss or note.awaits_rebuild or note.at_ms >= since_ms:
             incidents.setdefault((note.summary, note.reason), set()).add(note.node or "a node")
     for (summary, reason), names in incidents.items():
-        state.caller.warn(f"{summary} ({summarize_list(sorted(names))}: {reason}); {advice}")
+        state.caller.warn(f"{summary} ({summarize_list(sort_names(names))}: {reason}); {advice}")
     corrupt = [name for name, node in state.snapshots.items() if node.storage.corrupt_sstables]
     if corrupt:
-        state.caller.warn(f"{summarize_list(sorted(corrupt))} found a corrupt SSTable; {advice}")
+        state.caller.warn(
+            f"{summarize_list(sort_names(corrupt))} found a corrupt SSTable; {advice}"
+        )

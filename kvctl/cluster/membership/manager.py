@@ -51,6 +51,7 @@ from kvctl.errors import (
 )
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import ChangesDocument
+from kvctl.text.node_names import sort_names
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments, PlanAnswer
@@ -164,7 +165,7 @@ class Members:
     ) -> PlanAnswer:
         finalize_change(cluster)
         names = {spec.name for spec in change.joining}
-        if taken := sorted(names.intersection(cluster.config.names)):
+        if taken := sort_names(names.intersection(cluster.config.names)):
             raise NameTakenError(f"node name already in use: {', '.join(taken)}")
         leaving = change.leaving
         newest = self._newest()
@@ -296,7 +297,7 @@ class Members:
             if _PARTWAY_HINT not in error.hint:
                 error.hint = "; ".join(filter(None, (error.hint, _PARTWAY_HINT)))
             raise
-        if record and (gone := sorted(record.shares_before.keys() - self.config.names)):
+        if record and (gone := sort_names(record.shares_before.keys() - self.config.names)):
             raise ContradictionError(
                 f"the change is only partly rolled back: {', '.join(gone)} had already left",
                 hint=f"run `kvctl node add {' '.join(gone)}` to restore the original size",

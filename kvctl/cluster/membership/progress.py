@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from kvctl.engine.repair_progress import streaming_progress
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument, MovingDocument
+from kvctl.text.node_names import sort_names
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import StreamingStatus
 from kvctl_node.topology.cluster_map import can_decide
@@ -86,7 +87,7 @@ def are_voting(responses: Mapping[str, ChangesAnswer]) -> bool:
 def straggler_notes(responses: Mapping[str, ChangesAnswer]) -> Iterator[str]:
     """Yield a note for each member that has not reported the newest topology of a change."""
     newest = responses[best_informed(responses)[0]]
-    for name in sorted(newest.members.keys() - newest.lost):
+    for name in sort_names(newest.members.keys() - newest.lost):
         if name not in responses:
             yield f"{name} is not responding; run `kvctl status` to see why"
         elif responses[name].epoch < newest.epoch:

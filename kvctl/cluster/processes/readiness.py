@@ -27,7 +27,7 @@ from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
-from kvctl.text.node_names import summarize_list
+from kvctl.text.node_names import sort_names, summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
 from kvctl_node.protocol.admin_messages import CHANGES
@@ -258,7 +258,7 @@ def check_read_quorums(config: ClusterConfig, snapshots: Snapshots) -> str:
         return ""
     if any(snapshot.transport.cut_peers for snapshot in snapshots.values()):
         return ""
-    rebuilding = sorted(name for name in _members(snapshots) if snapshots[name].rebuilding)
+    rebuilding = sort_names(name for name in _members(snapshots) if snapshots[name].rebuilding)
     if len(rebuilding) <= config.quorum.n - config.quorum.r:
         return ""
     return f"reads cannot reach a quorum until the rebuild of {summarize_list(rebuilding)} finishes"

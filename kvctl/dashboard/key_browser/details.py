@@ -18,6 +18,7 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, condition_style
 from kvctl.schemas.cluster import PlaceDocument
 from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
+from kvctl.text.node_names import sorted_by_name
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import NodeEvent
@@ -78,7 +79,7 @@ def _versions(
         has_clock = False
         yield _field("Revision", Text.assemble(str(result.revision), ("  (linearizable)", DIM)))
     if has_clock:
-        clock = ", ".join(map(format_dot, siblings[0].version))
+        clock = ", ".join(map(format_dot, sorted_by_name(dict(siblings[0].version))))
         note = " (all siblings merged)" if len(siblings) > 1 else ""
         yield _field("Vector clock", Text(f"{{{clock}}}{note}"))
     if len(siblings) > 1:

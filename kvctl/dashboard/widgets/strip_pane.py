@@ -9,6 +9,7 @@ from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, ELLIPSIS, PARTITIONED
 from kvctl.dashboard.widgets.node_rows import full_name, name_color
 from kvctl.dashboard.widgets.wrapped_text import TextPane, last_size
+from kvctl.text.node_names import sort_names
 from kvctl.text.plural import pluralize
 from kvctl.text.width import stabilize_width, truncate_middle
 
@@ -86,6 +87,6 @@ def fallback_legend(
         title = f"{SHORT_LEGEND} ({caveat})"
     names = Text(" ").join(Text(name, name_color(context, name)) for name in strip.fallbacks)
     legend = Text.assemble((f"{title}: ", DIM), names)
-    if skipped := sorted(others.difference(strip.fallbacks)):
+    if skipped := sort_names(others.difference(strip.fallbacks)):
         legend.append(f"; not {' '.join(skipped)} (joining or leaving)", DIM)
     return legend

@@ -15,6 +15,7 @@ Setting names end with their unit: `_ms`, `_s` or `_bytes`.
 * `loader`: reads and writes configuration files.
 * `parsing`: lenient JSON and TOML decoding, with readable error messages.
 * `suggestions`: "did you mean" hints for misspelled names.
+* `node_order`: the order in which node names are displayed.
 * `node_layout`: the file names and exit codes of a node.
 * `forced_removals`: the record that keeps a force-removed node from serving.
 * `permissions`: the remedy for a file that the user may not open.

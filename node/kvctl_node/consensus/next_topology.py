@@ -39,6 +39,7 @@ from typing import Final
 import msgspec
 
 from kvctl_node.config.data_centers import majority
+from kvctl_node.config.node_order import sort_names
 from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.ring.node_spec import MemberRole
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
@@ -162,7 +163,7 @@ def _cancel_reason(current: ClusterMap, reports: Mapping[str, MemberReport]) -> 
     }
     for _, new, changes in current.moves[1:] or current.moves:
         if any(len(set(new.rows[report.partition]) - silent) < new.w for report in changes):
-            names = ", ".join(sorted(silent))
+            names = ", ".join(sort_names(silent))
             return (
                 f"writes cannot reach their quorum without {names} (no response for "
                 f"{BLOCKED_WRITES_TIMEOUT_S:g} s)"
@@ -215,7 +216,7 @@ def _fence_blockers(
             stragglers.update(
                 name for name in behind if reports[name].silent_s < STRAGGLER_TIMEOUT_S
             )
-    for name in sorted(required | stragglers):
+    for name in sort_names(required | stragglers):
         if name in required:
             yield f"{name} still serves reads using the previous topology"
         else:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from kvctl_node.config.node_order import sort_names
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.protocol.client_messages import FailureCause
@@ -101,7 +102,7 @@ def describe_shortfall(
         "rebuilding or corrupt:": find_rebuilding(quorum, plan),
     }
     summary = ", ".join(counts) + _describe_causes(
-        {cause: sorted(nodes) for cause, nodes in nodes_by_cause.items()}
+        {cause: sort_names(nodes) for cause, nodes in nodes_by_cause.items()}
     )
     if not empty:
         return summary
@@ -115,7 +116,7 @@ def describe_shortfall(
 
 def _describe_awaited(quorum: Quorum, plan: ReplicaPlan, missing: Sequence[str]) -> str:
     """Explain why a request that had enough replies also needed some of the `missing` nodes."""
-    needed = ", ".join(sorted(node for node in quorum.awaited if node in missing))
+    needed = ", ".join(sort_names(node for node in quorum.awaited if node in missing))
     if (reason := plan.read_plan.await_reason) is None:
         return "too few replicas responded"
     nodes, verb = ", ".join(reason.nodes), "is" if len(reason.nodes) == 1 else "are"

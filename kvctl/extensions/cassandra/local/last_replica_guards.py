@@ -10,6 +10,7 @@ from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
 from kvctl.extensions.cassandra.local.processes import node_processes
 from kvctl.extensions.cassandra.local.replication import Keyspace, range_replicas, user_keyspaces
 from kvctl.extensions.cassandra.local.tokens import ANY_DC, Replication, in_dc
+from kvctl.text.node_names import sort_names
 from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec
 from kvctl_node.config.data_centers import majority
@@ -61,7 +62,7 @@ def check_wipe(cluster: LocalCluster, names: Sequence[str], empty: Collection[st
     loss = estimate_loss(cluster, {*names, *empty})
     if loss.partitions:
         remedy = "raise the replication factor if necessary and run `kvctl repair`"
-        if others := sorted(set(empty) - set(names)):
+        if others := sort_names(set(empty) - set(names)):
             remedy = f"run `kvctl start {' '.join(others)}` to finish the earlier rebuild"
         raise ContradictionError(
             f"wiping {', '.join(names)} would lose data: {'; '.join(loss.details)}",

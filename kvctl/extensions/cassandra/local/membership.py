@@ -65,6 +65,7 @@ from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports
 from kvctl.processes.supervisor import kill_nodes
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument
+from kvctl.text.node_names import sorted_by_name
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -99,7 +100,7 @@ class CassandraMembers:
         steps += [BlockedBy(name, f"leaving the ring{suffix}") for name in change.leaving]
         steps += [
             BlockedBy(name, f"paused; run `kvctl resume {name}`")
-            for name, process in sorted(node_processes(self._directory).items())
+            for name, process in sorted_by_name(node_processes(self._directory))
             if process_state(process) is ProcessState.PAUSED
         ]
         return ChangesDocument(epoch=state.epoch, phase="pending", blocked_by=tuple(steps))

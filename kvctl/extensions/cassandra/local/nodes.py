@@ -26,6 +26,7 @@ from kvctl.extensions.cassandra.local.requirements import check_memory
 from kvctl.processes.discovery import ProcessIdentity, running_nodes
 from kvctl.processes.ports import check_port
 from kvctl.processes.supervisor import RUNNING, Names, kill_nodes, reject_paused, terminate_nodes
+from kvctl.text.node_names import sort_names
 
 _GRACE_FACTOR = 3
 """A JVM flushes all of its tables on SIGTERM, so it gets a multiple of the usual grace period."""
@@ -116,7 +117,7 @@ def wipe_nodes(
     is_total = len(wiped) == len(everyone)
     if len(wiped) > 1 and not is_total:
         raise UnsupportedError(
-            f"Cassandra cannot rebuild {' and '.join(sorted(wiped))} at the same time",
+            f"Cassandra cannot rebuild {' and '.join(sort_names(wiped))} at the same time",
             hint="wipe and start one node at a time, or use --all to erase the cluster",
         )
     restart = [name for name in names if not state.nodes[name].stopped]

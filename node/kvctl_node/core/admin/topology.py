@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 import msgspec
 from msgspec import structs
 
+from kvctl_node.config.node_order import sort_names
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.membership.peer_health_check import PeerLiveness
@@ -133,7 +134,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 f"{ring.name} cannot stream the ranges in which it has corrupt records "
                 "(see `kvctl doctor`)"
             )
-        cut_off = sorted(newest.incoming_nodes - {ring.name, *self.liveness.reachable})
+        cut_off = sort_names(newest.incoming_nodes - {ring.name, *self.liveness.reachable})
         if is_leaving and cut_off:
             yield f"{ring.name} cannot reach {', '.join(cut_off)} to stream its data"
 
@@ -230,7 +231,9 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             for electorate in (voters, voters.difference(leaving) | joining):
                 self._require_majority(sorted(electorate), electorate - unreachable)
         lost = {*current.lost, *force_removed}
-        blocking = sorted(name for name in unreachable - lost if members[name].dc in affected_dcs)
+        blocking = sort_names(
+            name for name in unreachable - lost if members[name].dc in affected_dcs
+        )
         if blocking:
             raise self._unreachable_error(blocking, leaving)
         self._require_no_other_lost(current.lost.difference(leaving), force_removed, now)
@@ -257,16 +260,18 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         """
         if force_removed:
             running = others & self.liveness.connected
-            if silent := sorted(name for name in running if not self.liveness.is_heard(name, now)):
+            if silent := sort_names(
+                name for name in running if not self.liveness.is_heard(name, now)
+            ):
                 raise UnavailableError(f"cannot reach {', '.join(silent)}", SILENT_PEER_HINT)
             others -= {*running, self.ring.name}
         if not others:
             return
-        hint = f"run `kvctl node rm {' '.join(sorted({*others, *force_removed}))} --lost` first"
-        if stopped := sorted(others - self.liveness.connected):
+        hint = f"run `kvctl node rm {' '.join(sort_names({*others, *force_removed}))} --lost` first"
+        if stopped := sort_names(others - self.liveness.connected):
             hint += f", or `kvctl start {' '.join(stopped)}` to rebuild instead"
         raise UnavailableError(
-            f"the cluster has nodes that are marked as lost: {', '.join(sorted(others))}", hint
+            f"the cluster has nodes that are marked as lost: {', '.join(sort_names(others))}", hint
         )
 
     def _unreachable_error(
@@ -384,7 +389,7 @@ def _previews_force_removal(request: ChangeRequest) -> bool:
 
 def _require_members(current: ClusterMap, names: Collection[str]) -> None:
     """Raise `InvalidRequestError` if any of `names` is not a member of the cluster."""
-    unknown = sorted(set(names) - current.by_name.keys())
+    unknown = sort_names(set(names) - current.by_name.keys())
     if unknown:
         raise InvalidRequestError(f"not a member of the cluster: {', '.join(unknown)}")
 

@@ -29,6 +29,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.node_order import sort_names
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
@@ -401,7 +402,7 @@ class AntiEntropyScheduler:
             return "it has corrupt SSTables"
         if source and self._liveness.can_reach(source):
             return ""
-        sources = sorted(self._streaming_tracker.remaining_sources() - self._ring.lost)
+        sources = sort_names(self._streaming_tracker.remaining_sources() - self._ring.lost)
         if sources and not any(map(self._liveness.can_reach, sources)):
             return f"it cannot reach {', '.join(sources)}"
         return ""
