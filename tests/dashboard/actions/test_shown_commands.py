@@ -300,5 +300,6 @@ def test_long_command_wraps_with_line_continuations() -> None:
 @pytest.mark.parametrize("level", ["local", "quorum"])
 def test_setting_a_quorum_says_if_the_default_level_ignores_it(level: str) -> None:
     view = replace(VIEW, quorum=with_data_centers(VIEW.quorum, {"n1": "a", "n2": "b"}, level))
-    result = resolve_command(view, "config", "set", "w", "3").perform(MagicMock())
+    engine = MagicMock(**{"config.quorum": VIEW.quorum})
+    result = resolve_command(view, "config", "set", "w", "3").perform(engine)
     assert ("--level quorum" in result.message) == (level == "local")

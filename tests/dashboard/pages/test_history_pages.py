@@ -245,7 +245,7 @@ def test_logs_use_the_same_time_zone_as_the_timeline(monkeypatch: pytest.MonkeyP
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("7")
         await dashboard.look_up()
-        assert "15:30:01.000 n1" in dashboard.text
+        assert "15:30:01.000  n1" in dashboard.text
 
     with monkeypatch.context() as patch:
         patch.setenv("TZ", "IST-5:30")

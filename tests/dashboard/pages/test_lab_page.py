@@ -80,7 +80,7 @@ def test_keys_take_steps_on_every_page_and_can_be_undone() -> None:
         steps = ["put cart apples", "deliver n3>n1 put cart"]
         assert run.lines == steps
         assert "n1 sent n3 an acknowledgment for cart" in lab.text
-        assert "n3>n2 put" in lab.text
+        assert "n3>n2  put" in lab.text
         await lab.press("left")
         assert run.lines == steps[:1]
         assert "right arrow key to run the next step:" in lab.text
@@ -202,7 +202,7 @@ def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         lab.app.interpreter.run("put cart apples --via n1")
         await lab.settle()
-        assert "n1>n2 put" in lab.text and "n1 stored cart = apples" in lab.text
+        assert "n1>n2  put" in lab.text and "n1 stored cart = apples" in lab.text
 
     run_in_lab(scenario, (80, 24))
 
@@ -265,7 +265,7 @@ def test_a_small_screen_shows_whole_ballots_and_a_rejection_in_red(
     async def scenario(lab: Dashboard) -> None:
         await lab.press("end")
         assert "ann (ballot 1)" in lab.text and "~" not in lab.text
-        assert "outbid  lock ballot 1; needs a ballot above 1" in lab.text
+        assert "outbid   lock  ballot 1; needs a ballot above 1" in lab.text
         assert lab.style_of("n2 rejected").color.name == BAD
         await lab.press("v")
         assert "n2 rejected" not in lab.text and "outbid lock: ballot 1" in lab.text
