@@ -12,7 +12,7 @@ import io
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager, redirect_stderr, redirect_stdout
+from contextlib import closing, contextmanager, nullcontext, redirect_stderr, redirect_stdout
 from functools import partial
 from pathlib import Path
 from signal import SIGHUP, SIGQUIT, SIGTERM
@@ -29,7 +29,7 @@ from kvctl.demos.step_commands import runs_program
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
 from kvctl.paths.process_info import process_arguments
-from kvctl.terminal.output import active_recording
+from kvctl.terminal.output import active_recording, recording
 
 PROGRAM_OUTPUT_BYTES_MAX = 16 * 1024 * 1024
 COMMAND_GRACE_S = 30.0
@@ -124,8 +124,10 @@ def _capture(run: Callable[[], int], stdin: bytes) -> CommandResult:
     err = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
     stdin_before = sys.stdin
     sys.stdin = io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
+    # As in a subprocess, a recording tells the command that its output goes to a transcript.
+    transcript = recording() if active_recording() is None else nullcontext()
     try:
-        with redirect_stdout(out), redirect_stderr(err):
+        with transcript, redirect_stdout(out), redirect_stderr(err):
             code = run()
     finally:
         sys.stdin = stdin_before

@@ -157,8 +157,9 @@ class Output:
 
     @property
     def has_reader(self) -> bool:
-        """Whether a person reads the output, on a terminal or in the transcript of a demo."""
-        return self.is_terminal or self._recorded is not None
+        """Whether a person reads the output, on a terminal or as a table in a transcript."""
+        is_transcript = self._recorded is not None and self.format is OutputFormat.TABLE
+        return self.is_terminal or is_transcript
 
     @property
     def is_silent(self) -> bool:
