@@ -47,9 +47,23 @@ def pipeline_readers(processes: Sequence[psutil.Process]) -> set[int]:
     for pid, parent in parent_ids(processes).items():
         outputs = frozenset({_channel(pid, _STDOUT), _channel(pid, _STDERR)} - {""})
         members.append(_Member(pid, parent, _channel(pid, _STDIN), outputs))
+    sources = {member: _reachable(member, members, _Member.reads_from) for member in members}
+
+    def is_piped(reader: _Member, writer: _Member) -> bool:
+        """Return True if data flows only from `writer` to `reader`.
+
+        A launcher such as Node.js gives each worker sockets for its input and its output, so each
+        seems to read from the others, either directly or through a pipeline within a worker.
+        """
+        if reader.stdin.startswith(_SOCKET):
+            is_mutual = reader in sources[writer]
+        else:
+            is_mutual = writer.stdin in reader.outputs
+        return reader.reads_from(writer) and not is_mutual
+
     readers = set()
     for member in members:
-        if upstream := _reachable(member, members, _Member.reads_from):
+        if upstream := _reachable(member, members, is_piped):
             others = [other for other in members if other not in upstream]
             descendants = _reachable(member, others, _is_parent)
             readers |= {reader.pid for reader in (member, *descendants)}

@@ -32,6 +32,8 @@ _STREAMS = ("stdout", "stderr", "[*]")
 """The selectors of a whole stream, as text or as JSON Lines."""
 _NEED_ALL_OUTPUT = ("lacks", "equals", "any_order", "at_most")
 """The comparisons that hold of a stream only because some output is absent."""
+_NEED_SOME_OUTPUT = ("contains", "differs_from", "at_least", "exceeds")
+"""The comparisons that fail on a stream only because some output is absent."""
 
 
 class Observation(NamedTuple):
@@ -159,10 +161,8 @@ def _evaluate(
     evaluate = evaluate_bench_check if observation.arguments[0] == "bench" else evaluate_check
     result = evaluate(check, observation.document, variables, step=number, refutes=refutes)
     reason = ""
-    if result.verdict is Verdict.HOLDS and observation.cut_off:
-        is_stream = first_segment(variables.expand(check.value)) in _STREAMS
-        if is_stream and check.comparison[0] in _NEED_ALL_OUTPUT:
-            reason = f"the output may be incomplete: {observation.cut_off}"
+    if observation.cut_off and _depends_on_missing_output(check, result, variables):
+        reason = f"the output may be incomplete: {observation.cut_off}"
     elif result.verdict is Verdict.NO and observation.undisturbed is not None:
         document = _extract(step, observation.arguments, observation.undisturbed)
         earlier = evaluate(check, document, variables, step=number, refutes=refutes)
@@ -173,6 +173,30 @@ def _evaluate(
     if reason:
         result = CheckResult(number, result.claim, Verdict.UNDECIDED, None, reason)
     return Evaluation(result)
+
+
+def _depends_on_missing_output(check: Check, result: CheckResult, variables: Variables) -> bool:
+    """Return True if more output at the end of a stream could reverse the check's verdict."""
+    if first_segment(variables.expand(check.value)) not in _STREAMS:
+        return False
+    comparison, expected = check.comparison
+    if result.verdict is not Verdict.NO:
+        return result.verdict is Verdict.HOLDS and comparison in _NEED_ALL_OUTPUT
+    if comparison in ("equals", "any_order"):
+        return _could_grow_into(result.found, variables.expand_value(expected))
+    return comparison in _NEED_SOME_OUTPUT
+
+
+def _could_grow_into(found: Any, expected: Any) -> bool:
+    """Return True if the text, list or count that was `found` may be the start of `expected`."""
+    match found, expected:
+        case str(), _:
+            return str(expected).startswith(found)
+        case list(), list():
+            return len(found) < len(expected)
+        case int() | float(), int() | float():
+            return bool(found < expected)
+    return False
 
 
 def _are_waiting(evaluations: Sequence[Evaluation]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,22 @@ linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 APP = f"{sys.executable} app.py"
 NO_ERROR = STOP | {"check": [{"claim": "no error", "value": "stdout", "lacks": "ERROR"}]}
 HAS_STARTED = script("test -e started", exit=0, within="1m")
+LAUNCHER = """
+const { spawn } = require("child_process");
+const workers = [1, 2].map(() => spawn("node", ["worker.js", process.argv[2]]));
+let starting = workers.length;
+for (const worker of workers) {
+  worker.stdout.pipe(process.stdout, { end: false });
+  worker.stdout.once("data", () => --starting || console.log("all started"));
+}
+// A worker that has received no signal after a while is told to quit.
+process.on("SIGINT", () => setTimeout(() => workers.forEach((w) => w.stdin.end()), 3000).unref());
+"""
+WORKER = """
+process.on("SIGINT", () => process.stdout.write(`${process.argv[2]}\\n`, () => process.exit(0)));
+process.stdin.resume();
+console.log("up");
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -99,6 +116,29 @@ def test_no_selector_proves_an_absence_from_incomplete_output(
     result = play(three_nodes, start, HAS_STARTED, ending)
     assert result["verdict"] == "undecided"
     assert "before it had printed anything" in result["reason"]
+
+
+@pytest.mark.ci
+def test_a_line_that_is_missing_from_incomplete_output_proves_nothing(three_nodes: Cluster) -> None:
+    write_app("print('up', flush=True)", "print('done')")
+    ending = STOP | {"check": [{"claim": "it finished", "value": "stdout", "contains": "done"}]}
+    result = stop(three_nodes, f"{APP} & wait", ending)
+    assert (result["verdict"], "terminated" in result["reason"]) == ("undecided", True)
+
+
+@linux_only
+@pytest.mark.ci
+@pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
+@pytest.mark.parametrize(("line", "verdict"), [("ERROR", "no"), ("finished", "holds")])
+def test_the_workers_of_a_launcher_are_interrupted(
+    three_nodes: Cluster, line: str, verdict: str
+) -> None:
+    Path("launcher.js").write_text(LAUNCHER)
+    Path("worker.js").write_text(WORKER)
+    start = script(f"exec node launcher.js {line}", background="load", ready="^all started")
+    last_line = {"claim": "complete", "value": "stdout", "contains": line}
+    checks = NO_ERROR["check"] + ([last_line] if verdict == "holds" else [])
+    assert play(three_nodes, start, STOP | {"check": checks})["verdict"] == verdict
 
 
 @pytest.mark.ci

@@ -89,7 +89,28 @@ def describe(proc: Path, processes: tuple[Process, ...]) -> list[Any]:
         pytest.param((Process(2, stdout=S1), Process(3, stdin=S2)), {3}, id="socket pair"),
         pytest.param((Process(2, stdout=A), Process(3, stdin=S2)), set(), id="lone socket"),
         pytest.param(
-            (Process(2, stdin=S1, stdout=S2), Process(3, stdin=S3, stdout=S4)), {2, 3}, id="relay"
+            (Process(2, stdin=S1, stdout=S2), Process(3, stdin=S3, stdout=S4)), set(), id="workers"
+        ),
+        pytest.param(
+            (
+                Process(2, stdin=S1, stdout=A),
+                Process(3, stdin=A, stdout=S2),
+                Process(4, stdin=S3, stdout=S4),
+            ),
+            {3},
+            id="a worker that is a pipeline",
+        ),
+        pytest.param(
+            (Process(2, stdin=A, stdout=B), Process(3, stdin=B, stdout=A)), set(), id="coprocess"
+        ),
+        pytest.param(
+            (
+                Process(2, stdout="socket:[9]"),
+                Process(3, stdin=S1, stdout=S2),
+                Process(4, stdin=S3, stdout=S4),
+            ),
+            {3, 4},
+            id="a long pipeline of sockets",
         ),
         pytest.param(
             (
@@ -321,6 +342,12 @@ def test_an_absence_is_inconclusive_only_if_output_may_be_missing(
         ({"value": ".stderr", "equals": ""}, "undecided"),
         ({"contains": "up"}, "holds"),
         ({"value": "exit", "equals": 130}, "holds"),
+        ({"value": "exit", "at_least": 131}, "no"),
+        ({"contains": "done"}, "undecided"),
+        ({"lacks": "up"}, "no"),
+        ({"differs_from": "up\n"}, "undecided"),
+        ({"equals": "up\ndone\n"}, "undecided"),
+        ({"equals": "down\n"}, "no"),
     ],
 )
 def test_incomplete_output_still_decides_the_checks_that_do_not_need_all_of_it(
@@ -334,6 +361,30 @@ def test_json_lines_that_may_be_incomplete_prove_no_absence(proc: Path) -> None:
     session = Session(describe(proc, (SHELL, APP, LOOP)), b'{"level": "info"}\n', 130)
     verdict, problem = outcome(session, "-o", "jsonl", value="[*].level", lacks="error")
     assert (verdict, "still reading" in problem) == ("undecided", True)
+
+
+@pytest.mark.parametrize(
+    ("check", "verdict"),
+    [
+        ({"value": "count([*])", "at_least": 3}, "undecided"),
+        ({"value": "count([*])", "equals": 3}, "undecided"),
+        ({"value": "count([*])", "equals": 1}, "no"),
+        ({"value": "count([*])", "at_most": 1}, "no"),
+        ({"value": "[*].n", "any_order": [3, 2, 1]}, "undecided"),
+        ({"value": "[*].n", "any_order": [3, 2]}, "no"),
+        ({"value": "[*].n", "equals": 3}, "no"),
+    ],
+)
+def test_a_failure_on_incomplete_json_lines_stands_only_if_more_lines_could_not_help(
+    proc: Path, check: dict[str, Any], verdict: str
+) -> None:
+    session = Session(describe(proc, (SHELL, APP, LOOP)), b'{"n": 1}\n{"n": 2}\n', 130)
+    assert outcome(session, "-o", "jsonl", **check)[0] == verdict
+
+
+def test_text_that_is_absent_from_complete_output_fails_contains(proc: Path) -> None:
+    session = Session(describe(proc, (SHELL, APP, TEE)), b"up\n", 130)
+    assert outcome(session, contains="done")[0] == "no"
 
 
 def test_an_earlier_error_on_stderr_fails_although_a_loop_was_interrupted(proc: Path) -> None:
