@@ -35,7 +35,7 @@ COLUMNS = (
     Column("CAPACITY", 8, right=True),
     Column("VNODES", 6, right=True),
     Column("CHANGE", 6, right=True),
-    Column("", 8, max_width=32, optional=True),
+    Column("", 6, max_width=32, optional=True),
 )
 STRIP_BELOW_HEIGHT_MIN = 30
 """The screen height from which the grid can spare the lines for the strip."""

@@ -113,20 +113,21 @@ def column_spans(columns: tuple[Column, ...], table_width: int) -> tuple[Span, .
 def _widened_gaps(columns: Sequence[Column], visible: Sequence[int], room: int) -> list[int]:
     """Return the indexes of the columns that are followed by two spaces instead of one.
 
-    If `room` is not enough for all, it goes to the headings that would otherwise read as one. A
-    column without a title holds a mark that belongs to the next column, so it stays close.
+    If `room` is not enough for all, it goes to the headings that would otherwise read as one, or
+    else to none, so that a matrix stays regular. A column without a title holds a mark that belongs
+    to the next column, so it stays close.
     """
     pairs = [(left, right) for left, right in pairwise(visible) if columns[left].title]
     if len(pairs) > room:
         pairs = [pair for pair in pairs if _headings_touch(columns[pair[0]], columns[pair[1]])]
-    return [left for left, _ in pairs[: max(0, room)]]
+    return [left for left, _ in pairs] if len(pairs) <= room else []
 
 
 def _headings_touch(first: Column, second: Column) -> bool:
     """Return True if only the gap separates the headings of two adjacent columns."""
     reaches_gap = first.right or len(first.title) >= first.width
     starts_at_gap = not second.right or len(second.title) >= second.width
-    return reaches_gap and starts_at_gap
+    return reaches_gap and starts_at_gap and bool(second.title)
 
 
 def column_widths(columns: tuple[Column, ...], table_width: int) -> tuple[int, ...]:

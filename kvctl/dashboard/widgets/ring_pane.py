@@ -163,13 +163,15 @@ class RingPane(Widget):
 
     def _legend(self, width: int) -> tuple[Text, Text]:
         picture = self._frame_picture
+        title = Text("" if picture.rim_side else "rim   ", DIM)
+        rim = self._rim_legend(set(self._rim_pixels), width - title.cell_len)
         return (
             side_legend(picture.sides)
             if picture.sides and not picture.use_symbols
             else owner_legend(
                 picture.node_indexes, picture.offline, width, use_symbols=picture.use_symbols
             ),
-            self._rim_legend(set(self._rim_pixels), width),
+            title + rim if rim else rim,
         )
 
     def _rim_legend(self, states: Collection[Rim], width: int) -> Text:

@@ -222,7 +222,7 @@ def test_a_ttl_is_shown_set_and_removed(cluster: Cluster, client: Client) -> Non
 
     async def scenario(dashboard: Dashboard) -> None:
         await press_until(dashboard, "b slash t o enter", "1 key")
-        assert re.search(r"token +1 +30d11h v", dashboard.text)
+        assert re.search(r"token +1 +30d11h +v", dashboard.text)
         await press_until(dashboard, "enter", "TTL 30d11h")
         await press_until(dashboard, "e", "empty keeps it")
         await press_until(dashboard, "tab x ctrl+s", "the TTL must be a duration, not 'x'")

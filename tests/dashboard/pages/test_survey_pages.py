@@ -107,7 +107,7 @@ def test_pages_show_known_values_and_a_dash_for_unknown_ones() -> None:
         "2": (r"n3 +○ down .* timed out",),
         "3": ("Cassandra does not support siblings",),
         "4": (r"n1 +n3 +2 +5.0s", r"n2 +- +- +- +not reported", r"n3 +- +- +- +not responding"),
-        "5": (r"shop +repair_start 1/2 40%",),
+        "5": (r"shop +repair_start +1/2 40%",),
         "6": ("Cassandra does not support node events",),
         "7": ("kvctl did not start this cluster",),
         "8": (r"n1 +reads +50 +1.5ms +9.0ms", r"n1 +writes +0 +- +-", r"n2 +reads +- +- +-"),

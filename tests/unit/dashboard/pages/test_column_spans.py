@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.dashboard.pages import conflicts, hints, load
+from kvctl.dashboard.pages import conflicts, hints, load, vnodes
 from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, Column, column_spans
 from kvctl.dashboard.widgets.pair_rows import PAIR_COLUMNS
 from kvctl.dashboard.widgets.request_rows import OPERATION_COLUMNS
@@ -41,11 +41,30 @@ def test_gaps_use_the_spare_room_but_never_cost_a_column(
         assert len(shown) == len(columns)
 
 
-@pytest.mark.parametrize("table_width", [80, 118, 138])
+def test_a_matrix_stays_regular_if_only_some_gaps_could_be_widened() -> None:
+    spans = column_spans(tuple(Column(heading, 1) for heading in "abcdefgh"), 22)
+    assert {span.gap for span in spans} == {1}
+
+
+PAGE_TABLES = {
+    "conflicts": conflicts.COLUMNS,
+    "hints": hints.COLUMNS,
+    "load": load.COLUMNS,
+    "merkle": PAIR_COLUMNS,
+    "requests": OPERATION_COLUMNS,
+}
+
+
 @pytest.mark.parametrize(
-    "columns",
-    [conflicts.COLUMNS, hints.COLUMNS, load.COLUMNS, PAIR_COLUMNS, OPERATION_COLUMNS],
-    ids=["conflicts", "hints", "load", "merkle", "requests"],
+    ("columns", "table_width"),
+    [
+        pytest.param(vnodes.COLUMNS, 40, id="vnodes"),
+        *(
+            pytest.param(columns, width, id=f"{name}-{width}")
+            for name, columns in PAGE_TABLES.items()
+            for width in (80, 118, 138)
+        ),
+    ],
 )
 def test_no_two_headings_read_as_one(columns: tuple[Column, ...], table_width: int) -> None:
     spans = column_spans(columns, table_width)
