@@ -9,14 +9,20 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import msgspec
 import pytest
 
 import kvctl
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.cli.app import find_command
 from kvctl.cli.registry import COMMANDS
-from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.app import KvctlApp, wall_clock_ms
+from kvctl.dashboard.cli import create_live_app
+from kvctl.dashboard.feeds.recorder import FeedRecorder
+from kvctl.dashboard.feeds.replay import read_recording
 from kvctl.dashboard.pages import PAGES, UNNUMBERED_PAGES
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode
@@ -169,3 +175,37 @@ def test_a_hidden_fault_leaves_no_trace_until_it_is_revealed(
         lines = ["status", "faults", "doctor", "events", "logs"]
         found = find_traces(read_everything(cluster, run, lines, len(faults)))
         assert found.keys() >= {*lines, "Cluster.status", "Cluster.faults", "dashboard timeline"}
+
+
+def injection_times(view: ClusterView) -> list[int]:
+    rows = timeline_rows(view.events, now_ms=view.at_ms)
+    return [row.at_ms for row in rows if row.text.startswith("injected f1: isolate n1")]
+
+
+@pytest.mark.slow
+@pytest.mark.ci
+def test_an_open_dashboard_and_its_recording_gain_the_injection_once(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    async def watch(app: KvctlApp, cluster: kvctl.Cluster) -> int:
+        async with app.run_test():
+            fault = (await asyncio.to_thread(cluster.isolate, "n1", hidden=True)).fault
+            await until(lambda: app.view.faults and app.view.events)
+            assert injection_times(app.view) == []
+            await asyncio.to_thread(cluster.kill, "n3")
+            await asyncio.to_thread(cluster.faults, reveal=True)
+            await until(lambda: app.view.fault_onsets["f1"].at_ms == fault.injected_ms)
+            await asyncio.to_thread(cluster.start, "n3")
+            await asyncio.to_thread(cluster.heal)
+            await until(lambda: sum(item.kind == "fault_lifted" for item in app.view.events) == 3)
+            assert injection_times(app.view) == [fault.injected_ms]
+            return fault.injected_ms
+
+    path = tmp_path / "exercise.kvrec"
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        with FeedRecorder(path, cluster=cluster.name, began_ms=wall_clock_ms()) as recorder:
+            app = create_live_app(cluster.name, recorder=recorder)
+            injected_ms = asyncio.run(watch(app, cluster))
+    recording = read_recording(path)
+    assert injection_times(recording.view_at(recording.ended_ms)) == [injected_ms]
