@@ -29,7 +29,7 @@ from msgspec.structs import replace
 from kvctl.engine.reports import ClusterStatus, NodeStatus, snapshots_of
 from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import natural_order, summarize_list
+from kvctl.text.node_names import describe_state, natural_order, summarize_list
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, LATE_LABELS, Pace, next_pace
 from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
 from kvctl_node.protocol.peer_messages import Lag
@@ -50,25 +50,24 @@ class LateNode(NamedTuple):
 
 
 class Lateness(NamedTuple):
-    """The late nodes, and the late links between the other nodes."""
+    """The late nodes, the late links between the other nodes, and the nodes that lag."""
 
     nodes: Mapping[str, LateNode]
     links: Mapping[tuple[str, str], int]
     """The longer of the two ends' round trips, in milliseconds."""
-    stragglers: frozenset[str]
+    bypassable: frozenset[str]
     """The nodes that a peer may bypass (`kvctl_node.membership.bypass`)."""
     catching_up: frozenset[str]
-    """The nodes that may lack writes because of a bypass, including the stragglers."""
+    """The other nodes that may lack writes because of a bypass."""
 
     @property
     def slow_nodes(self) -> SlowNodes:
         """The slow nodes, as a prompt coordinator knows them."""
-        return SlowNodes(
-            {name: self._slowness(name) for name in self.catching_up.union(self.nodes)}
-        )
+        names = (*self.nodes, *self.bypassable, *self.catching_up)
+        return SlowNodes({name: self._slowness(name) for name in names})
 
     def _slowness(self, name: str) -> Slowness:
-        if name in self.stragglers:
+        if name in self.bypassable:
             return Slowness(Pace.TOO_LATE, Lag.STRAGGLER)
         return Slowness(
             self.nodes[name].pace if name in self.nodes else Pace.PROMPT,
@@ -99,10 +98,10 @@ def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
         for report in by_observer.values()
         if report.lag
     }
-    stragglers = frozenset(name for name, lag in lags if lag == Lag.STRAGGLER.label)
-    catching_up = frozenset(name for name, _ in lags)
+    bypassable = frozenset(name for name, lag in lags if lag == Lag.STRAGGLER.label)
+    catching_up = frozenset(name for name, _ in lags) - bypassable
     links = _find_late_links(reports, snapshots.keys() - nodes.keys())
-    return Lateness(in_order, links, stragglers, catching_up)
+    return Lateness(in_order, links, bypassable, catching_up)
 
 
 def _find_slow_disks(
@@ -159,10 +158,12 @@ def lateness_of(status: ClusterStatus, replica_timeout_ms: int) -> Lateness:
 
 
 def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStatus:
-    """Return a copy of `status` in which the late nodes and links are marked."""
+    """Return a copy of `status` that marks the late nodes and links, and the catch-ups."""
     lateness = lateness_of(status, replica_timeout_ms)
 
     def marked(node: NodeStatus) -> NodeStatus:
+        if node.id in lateness.catching_up:
+            node = replace(node, catching_up=True)
         if (late := lateness.nodes.get(node.id)) is None:
             return node
         return replace(node, pace=late.pace.label, round_trip_ms=late.round_trip_ms)
@@ -172,7 +173,7 @@ def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStat
 
 
 def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
-    """Yield a sentence about each late node, and one about all the late links.
+    """Yield a sentence about each late node, one about the late links, and one about catch-ups.
 
     If most of the cluster's `node_count` nodes are late, they share a sentence.
     """
@@ -195,6 +196,16 @@ def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
             yield f"link {links} is late: its round trip is {longest}"
         else:
             yield f"links {links} are late: their round trips are up to {longest}"
+    if lateness.catching_up:
+        yield describe_catch_up(lateness.catching_up)
+
+
+def describe_catch_up(names: Collection[str]) -> str:
+    """Return a sentence about the nodes that are catching up, and the effect on requests."""
+    return (
+        f"{describe_state(sorted(names, key=natural_order), 'catching up')} after a bypass: until "
+        "the hints are delivered, requests may wait for more than R or W replicas"
+    )
 
 
 def describe_late_node(name: str, node: LateNode) -> str:

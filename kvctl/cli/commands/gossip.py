@@ -55,6 +55,7 @@ def gossip(
     Each row shows how one responding node sees its peers: up, suspect, down or left. For a peer
     that is suspect or down, the row also shows the time since its last heartbeat, and for one
     that is up but late, its round trip. A node whose own links are slow finds all its peers late.
+    A peer that is catching up may lack writes that bypassed it (see `kvctl help bypass`).
     A node's view can be out of date; use `kvctl status` for the actual state of each process.
 
     With --heartbeats, each cell starts with the newest counter that the row's node has received
@@ -120,9 +121,12 @@ def gossip(
 
 
 def _note_lateness(run: Invocation, document: GossipDocument) -> None:
-    """Say which nodes or links are to blame for the late peers in the table."""
-    has_late_peer = any(view.pace for row in document.views.values() for view in row.values())
-    if has_late_peer and run.out.format is OutputFormat.TABLE:
+    """Say which nodes or links are to blame for the late peers, and which are catching up."""
+    views = [view for row in document.views.values() for view in row.values()]
+    if (
+        any(view.pace or view.catching_up for view in views)
+        and run.out.format is OutputFormat.TABLE
+    ):
         status, timing = run.engine.status(timeout_s=1.0), run.engine.config.timing
         lateness = lateness_of(status, timing.replica_timeout_ms)
         for text in describe_lateness(lateness, len(status.nodes)):
@@ -140,10 +144,12 @@ def _format_liveness(liveness: MemberBelief | BeliefDocument | None) -> str:
 
 
 def _format_lateness(liveness: MemberBelief | BeliefDocument) -> str:
-    """Return a text such as `late 1.4s` for a member that is up but late, or else ""."""
-    if liveness.state != "up" or not (liveness.pace and liveness.round_trip_ms):
+    """Return `late 1.4s` or `catching up` for a member that is up but impaired, or else ""."""
+    if liveness.state != "up":
         return ""
-    return f"late {format_duration(liveness.round_trip_ms / 1000)}"
+    if liveness.pace and liveness.round_trip_ms:
+        return f"late {format_duration(liveness.round_trip_ms / 1000)}"
+    return "catching up" if liveness.catching_up else ""
 
 
 def _format_counter(liveness: MemberBelief | BeliefDocument | None) -> str:

@@ -32,6 +32,7 @@ from kvctl.engine.reports import (
     LEAVING,
     UP,
     ClusterStatus,
+    NodeStatus,
     describe_unavailable,
     snapshots_of,
 )
@@ -187,9 +188,7 @@ def _show(
     columns: Columns = {
         "NODE": "id",
         **({"DC": "dc"} if any(node.dc for node in status.nodes) else {}),
-        "STATE": lambda node: (
-            f"{node.state} ({node.pace})" if node.pace and is_table else node.state
-        ),
+        "STATE": _format_state if is_table else "state",
         ">PID": "pid",
         "ENDPOINT": lambda node: (
             node.endpoint.removeprefix("tcp://") if is_table else node.endpoint
@@ -217,6 +216,11 @@ def _show(
     table = Table.from_items(status.nodes, columns, title)
     run.out.result(document, replace(table, optional=_OPTIONAL_COLUMNS))
     _show_notes(run, status, failing.values())
+
+
+def _format_state(node: NodeStatus) -> str:
+    remark = node.pace or ("catching up" if node.catching_up else "")
+    return f"{node.state} ({remark})" if remark else node.state
 
 
 def _show_notes(run: Invocation, status: ClusterStatus, failing: Iterable[str]) -> None:

@@ -16,7 +16,7 @@ from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspa
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.lateness import describe_late_node, lateness_of
+from kvctl.engine.lateness import describe_catch_up, describe_late_node, lateness_of
 from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
@@ -95,6 +95,8 @@ def where(
         _note_unreachable(run, placements, responding=views)
         if any(belief.pace for view in views.values() for belief in view.values()):
             _note_bypassed(run, placements)
+        reported = {name for view in views.values() for name in view if view[name].catching_up}
+        _note_catching_up(run, placements, reported)
     if explain:
         _explain_placements(run, snapshot, keys)
 
@@ -150,7 +152,7 @@ def _note_bypassed(run: Invocation, placements: Sequence[PlaceDocument]) -> None
     status = run.engine.status(timeout_s=1.0)
     lateness = lateness_of(status, config.timing.replica_timeout_ms)
     # A stalled commit can make a straggler miss the poll.
-    silent = {node.id for node in status.nodes if not node.snapshot} - lateness.stragglers
+    silent = {node.id for node in status.nodes if not node.snapshot} - lateness.bypassable
     fallbacks: defaultdict[str, set[str]] = defaultdict(set)
     for placement in placements:
         if placement.key.startswith(config.linearizable):
@@ -165,6 +167,21 @@ def _note_bypassed(run: Invocation, placements: Sequence[PlaceDocument]) -> None
         run.out.note_if_table(
             f"{cause}; requests bypass it, and use {', '.join(sort_names(nodes))}"
         )
+
+
+def _note_catching_up(
+    run: Invocation, placements: Sequence[PlaceDocument], catching_up: Iterable[str]
+) -> None:
+    """Note which listed replicas are catching up. Linearizable keys are never bypassed."""
+    linearizable = run.engine.config.linearizable
+    replicas = {
+        name
+        for placement in placements
+        if not placement.key.startswith(linearizable)
+        for name in placement.primaries
+    }
+    if names := replicas.intersection(catching_up):
+        run.out.note_if_table(describe_catch_up(names))
 
 
 def _format_replicas(placement: PlaceDocument) -> str:

@@ -146,6 +146,8 @@ class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """`late` or `too late` if the member is reachable but responds that slowly, or else ""."""
     round_trip_ms: int | None = None
     """The member's round trip, as in `PeerSnapshot`, if `pace` is set."""
+    catching_up: bool = False
+    """Whether the member is reachable, and its `lag` in `PeerSnapshot` is `catching up`."""
 
 
 class TrafficSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):

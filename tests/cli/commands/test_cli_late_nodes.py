@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection
 from unittest.mock import Mock
 
@@ -20,6 +21,7 @@ from kvctl_node.protocol.status import PeerSnapshot
 PROMPT = PeerSnapshot(reachable=True, round_trip_ms=1, pace="prompt")
 LATE = PeerSnapshot(reachable=True, round_trip_ms=1000, pace="late")
 STRAGGLER = PeerSnapshot(reachable=True, round_trip_ms=30_000, pace="too late", lag="straggler")
+CATCHING_UP = replace(PROMPT, lag="catching up")
 N2_IS_LATE = "n2 is late: n1, n3, n4, n5 measure a round trip of 1s"
 
 
@@ -37,7 +39,10 @@ def measuring(engine: LabEngine, *, silent: Collection[str] = (), **peers: PeerS
         nodes.append(replace(node, snapshot=snapshot))
         for name in seen.keys() & peers.keys():
             views[node.id][name] = replace(
-                views[node.id][name], pace=seen[name].pace, round_trip_ms=seen[name].round_trip_ms
+                views[node.id][name],
+                pace=seen[name].pace.removeprefix("prompt"),
+                round_trip_ms=seen[name].round_trip_ms,
+                catching_up=seen[name].lag == "catching up",
             )
     timeout_ms = engine.config.timing.replica_timeout_ms
     report = with_lateness(replace(status, nodes=tuple(nodes)), timeout_ms)
@@ -91,6 +96,24 @@ def test_gossip_shows_the_round_trip_of_a_late_peer_and_blames_the_node() -> Non
     plain = kvctl(engine, "gossip", "-o", "plain")
     assert plain.stdout.splitlines()[0] == b"n1\tup\tup (late 1s)\tup\tup\tup"
     assert plain.stderr == ""
+
+
+@pytest.mark.parametrize(("command", "cells"), [("status", 1), ("gossip", 4)])
+def test_a_catch_up_is_shown_in_the_table_and_in_json(command: str, cells: int) -> None:
+    measuring(engine := cluster(), n2=CATCHING_UP, n3=STRAGGLER)
+    table = kvctl(engine, command)
+    assert table.stdout.count(b"up (catching up)") == cells
+    assert "n2 is catching up after a bypass" in table.stderr
+    document = json.dumps(json.loads(kvctl(engine, command, "-o", "json").stdout))
+    assert document.count('"catching_up"') == document.count('"catching_up": true') == cells
+
+
+def test_where_notes_a_catch_up_only_of_a_replica_that_requests_wait_for() -> None:
+    for position, key, is_noted in [(0, "k", True), (3, "k", False), (0, "lock", False)]:
+        engine = cluster("linearizable=lock")
+        node = nodes_of(engine, key)[position]
+        measuring(engine, **{node: CATCHING_UP})
+        assert (f"{node} is catching up" in kvctl(engine, "where", key).stderr) == is_noted
 
 
 def test_a_heartbeat_counter_is_followed_by_any_state_other_than_up_and_prompt() -> None:

@@ -32,7 +32,7 @@ def test_stragglers_are_bypassed_and_return_the_missed_write_after_the_heal() ->
             engine.hold_hints(True)
         cluster.link("n1<>*,n2<>*", delay="300ms")
         for _ in attempts("n1 and n2 to be stragglers"):
-            if lateness_of(cluster.status(), TIMEOUT_MS).stragglers == STRAGGLERS:
+            if lateness_of(cluster.status(), TIMEOUT_MS).bypassable == STRAGGLERS:
                 break
         for _ in attempts("a write that bypasses both"):
             with suppress(kvctl.StoreError):

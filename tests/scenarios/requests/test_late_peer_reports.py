@@ -19,6 +19,7 @@ from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.schemas.cluster import BeliefDocument
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.scenarios.repair.helpers import events
+from tests.scenarios.requests.test_bypass import bypassed_write, hold_hints, set_links
 from tests.scenarios.requests.test_late_peers import LateCluster
 from tests.simulation.slow_nodes.answers import Stage, apply_stage, between
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -91,7 +92,25 @@ def test_node_that_misses_the_poll_is_late_by_its_peers_reports():
     assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == expected
     del snapshots["n2"]
     assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == expected
-    assert find_lateness(snapshots, 2000).stragglers == {"n2"}
+    assert find_lateness(snapshots, 2000).bypassable == {"n2"}
+
+
+def test_catch_up_is_reported_only_between_the_bypass_and_the_delivery_of_its_hints():
+    def reported():
+        view = cluster.node("n3").snapshot(cluster.now).members
+        by_gossip = {name for name, member in view.items() if member.catching_up}
+        assert find_lateness(snapshots_of(cluster), 2000).catching_up == by_gossip
+        return by_gossip
+
+    cluster, _ = bypassed_write()
+    assert reported() == {"n1", "n2"}
+    assert headline(view_of(cluster)).startswith("n1,n2 are catching up")
+    cluster.slow_down("link", 1.2, "n1")
+    assert reported() == {"n2"}
+    assert "n2 is catching up" in headline(view_of(cluster))
+    hold_hints(cluster, held=False)
+    set_links(cluster, {}, 15)
+    assert not reported()
 
 
 def test_late_majority_is_described_in_one_sentence():

@@ -15,6 +15,7 @@ from kvctl_node.membership.member import Member, member_id
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import Instant
+from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot, PeerSnapshot, QuorumSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
@@ -36,7 +37,8 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
     for name in sorted(detector.members):
         watch = detector.members[name]
         member = gossip.members.get(member_id(name)) or Member(member_id(name))
-        is_late = name in liveness.slow_nodes.late and name in liveness.reachable
+        is_reachable = name in liveness.reachable
+        is_late = is_reachable and name in liveness.slow_nodes.late
         view[name] = MemberBelief(
             state=watch.belief.value,
             generation=member.generation,
@@ -48,6 +50,7 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
             via="" if member.heard_from == name else member.heard_from,
             pace=liveness.health[name].pace.label if is_late else "",
             round_trip_ms=liveness.health[name].round_trip_ms if is_late else None,
+            catching_up=is_reachable and liveness.lag_of(name) is Lag.CATCHING_UP,
         )
     for name, generation in sorted(detector.left.items()):
         view[name] = MemberBelief(state=Liveness.LEFT.value, generation=generation)
