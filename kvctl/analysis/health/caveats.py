@@ -38,9 +38,11 @@ def find_caveats(
 
 
 def fault_caveats(faults: Iterable[LinkFault]) -> Iterator[str]:
-    """Yield a clause about each fault that is slow or lossy."""
+    """Yield a clause about each fault that is slow or lossy, or hidden and so might be."""
     for fault in faults:
-        if 0 < fault.loss < 1 or (fault.first and (fault.loss or fault.drop or fault.reset)):
+        if fault.hidden:
+            yield f"hidden fault {fault.id} is active"
+        elif 0 < fault.loss < 1 or (fault.first and (fault.loss or fault.drop or fault.reset)):
             yield f"{fault.id} loses some messages"
         elif fault.delay_ms > HARMLESS_DELAY_MS:
             yield f"{fault.id} delays messages"

@@ -12,7 +12,7 @@ from kvctl.analysis.health.quorum_health import QuorumHealth, check_quorums, is_
 from kvctl.engine.lateness import with_lateness
 from kvctl.engine.reports import ClusterStatus, build_node_status
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.protocol.link_fault import CLIENT
+from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.topology.active_ring import ActiveRing
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, node_response
@@ -106,6 +106,12 @@ def test_a_symptom_of_a_running_node_is_a_caveat_without_any_fault(
     status = status_with(dead, n1={"peers": {"n2": {"reachable": True, **fields}}})
     assert is_impaired(with_lateness(status, 2000))
     assert check(status).caveats == caveats
+
+
+def test_a_hidden_fault_is_a_caveat_but_changes_no_share() -> None:
+    full = LinkFault(id="f1", kind="disk", links=(), nodes=NAMES, disk_full=True, hidden=True)
+    health = check(status_with().with_details((full.redacted(),), ()))
+    assert (health.shares, health.caveats) == ((1.0, 1.0), ("hidden fault f1 is active",))
 
 
 def test_cut_client_links_are_reported_along_with_a_missing_quorum() -> None:
