@@ -178,7 +178,7 @@ LISTS = {
     "nodes": ("", "down"),
     "node menu": ("enter down", "down"),
     "conflicts": ("3", "down"),
-    "siblings": ("3", "right"),
+    "siblings": ("3 home", "right"),
     "pairs": ("5", "down"),
     "timeline": ("6", "up"),
     "vnodes": ("v", "down"),
