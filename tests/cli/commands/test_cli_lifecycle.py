@@ -91,12 +91,12 @@ def test_up_without_options_leaves_a_running_cluster_unchanged(
 ) -> None:
     report = up_report(created=False, started=(), seconds=0.1)
     mock = supervised("up", report)
-    outcome = kvctl("up")
+    outcome = kvctl("up", "-c", "shop")
     assert mock.call_args.args == (UpOptions(),)
     assert outcome.stdout == b""
     assert outcome.stderr == "cluster 'default' is already running (1 node)\n"
     supervised("up", msgspec.structs.replace(report, ends_in_s=89.6))  # Set by an earlier --ttl.
-    assert "will stop automatically in 1m30s" in kvctl("up").stderr
+    assert "will stop automatically in 1m30s" in kvctl("up", "-c", "shop").stderr
 
 
 def test_foreground_up_exits_with_code_130_when_interrupted(
