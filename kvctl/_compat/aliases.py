@@ -929,7 +929,7 @@ NAMES: dict[str, dict[str, str]] = {
         "QUIET_AFTER_MS": "IDLE_AFTER_MS",
         "QUIET_INTERVAL_MS": "IDLE_INTERVAL_MS",
         "SOONEST_MS": "POLL_GAP_MIN_MS",
-        "found_nothing": "is_clean_background_exchange",
+        "found_nothing": "kvctl.analysis.event_format:is_clean_background_exchange",
         "until_next_paint_s": "next_paint_delay_s",
     },
     "kvctl.dashboard.feeds.recorder": {
