@@ -102,13 +102,21 @@ def serving_nodes(view: ClusterView) -> tuple[str, ...]:
 
 
 def missed_polls(view: ClusterView) -> dict[str, NodeSnapshot]:
-    """Return the last snapshot of each node that missed its poll, but is not down or paused."""
+    """Return the last snapshot of each running, unpaused node that missed its poll.
+
+    A node that its peers have marked down is left out, unless a slow disk explains that.
+    """
+    running = (name for name in view.silent if view.nodes[name].process is ProcessStatus.RUNNING)
     return {
         name: view.nodes[name].snapshot
-        for name in view.silent
-        if view.nodes[name].process is ProcessStatus.RUNNING
-        and peer_verdict(view, name).condition is not Condition.DOWN
+        for name in running
+        if peer_verdict(view, name).condition is not Condition.DOWN or _has_slow_disk(view, name)
     }
+
+
+def _has_slow_disk(view: ClusterView, name: str) -> bool:
+    """Return whether a node's last snapshot shows by itself that the node is late."""
+    return name in find_lateness({name: view.nodes[name].snapshot}, view.replica_timeout_ms).nodes
 
 
 def observed_lateness(view: ClusterView) -> Lateness:
@@ -116,10 +124,8 @@ def observed_lateness(view: ClusterView) -> Lateness:
 
     A slow disk makes its node miss some polls, so the node's last report of slow commits stands.
     """
-    snapshots = {name: view.nodes[name].snapshot for name in serving_nodes(view)}
-    for name, snapshot in missed_polls(view).items():
-        if find_lateness({name: snapshot}, view.replica_timeout_ms).nodes.get(name):
-            snapshots[name] = snapshot
+    stalled = (name for name in missed_polls(view) if _has_slow_disk(view, name))
+    snapshots = {name: view.nodes[name].snapshot for name in (*serving_nodes(view), *stalled)}
     return find_lateness(snapshots, view.replica_timeout_ms)
 
 

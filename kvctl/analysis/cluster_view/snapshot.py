@@ -31,7 +31,7 @@ from kvctl.analysis.cluster_view.observation import (
     OperationObservation,
     ProcessStatus,
 )
-from kvctl.analysis.cluster_view.unreachable_links import find_unreachable_links
+from kvctl.analysis.cluster_view.unreachable_links import find_severed_links
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.engine.node_selectors import nodes_by_zone
 from kvctl.engine.status_warnings import StatusWarning
@@ -450,9 +450,9 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def unreachable_links(self) -> tuple[Link, ...]:
-        """The directed links between responding nodes on which probes fail."""
+        """The directed links between responding nodes on which nothing arrives."""
         snapshots = {name: node.snapshot for name, node in self.nodes.items() if node.answers}
-        return find_unreachable_links(snapshots, self.replica_timeout_ms)
+        return find_severed_links(snapshots, self.replica_timeout_ms)
 
     @cached_property
     def lost_links(self) -> frozenset[Link]:

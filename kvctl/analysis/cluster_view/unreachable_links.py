@@ -1,7 +1,7 @@
 """Which nodes cannot reach each other, according to their own probes.
 
 A probe needs both directions of a link, so even a one-way cut fails the probes of both ends. A link
-therefore counts only if both ends have waited for longer than the replica timeout. That excludes
+has therefore *failed* only if both ends have waited for the replica timeout. That excludes
 nodes that are still connecting, and a node that has just resumed or finished a slow commit.
 """
 
@@ -15,25 +15,35 @@ from kvctl_node.protocol.link_fault import Link
 from kvctl_node.protocol.status import NodeSnapshot
 
 
+def find_severed_links(
+    snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
+) -> tuple[Link, ...]:
+    """Return the failed links on which nothing has arrived lately, unlike on a lossy link."""
+    silences_ms = _failed_links(snapshots, replica_timeout_ms).items()
+    return tuple(link for link, ms in silences_ms if ms is None or ms >= replica_timeout_ms)
+
+
 def find_unreachable_links(
     snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
 ) -> tuple[Link, ...]:
-    """Return the failed (sender, receiver) links between the responding nodes, in natural order.
+    """Return the failed links, except for those whose only flaw is a severed way back."""
+    severed = set(find_severed_links(snapshots, replica_timeout_ms))
+    failed = _failed_links(snapshots, replica_timeout_ms)
+    return tuple(link for link in failed if link in severed or link[::-1] not in severed)
 
-    If messages still arrive in one direction only, that direction is left out.
-    """
+
+def _failed_links(
+    snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
+) -> dict[Link, int | None]:
+    """Return the time since the last message on each failed link, in natural order."""
     silences_ms = {
-        (peer, node): report.heard_ms
-        for node, snapshot in snapshots.items()
-        for peer, report in snapshot.peers.items()
+        (sender, receiver): report.heard_ms
+        for receiver, snapshot in snapshots.items()
+        for sender, report in snapshot.peers.items()
         if not report.reachable and (report.unanswered_ms or 0) >= replica_timeout_ms
     }
-    delivering = {
-        link for link, ms in silences_ms.items() if ms is not None and ms < replica_timeout_ms
-    }
-    failed = (link for link in silences_ms if link[::-1] in silences_ms)
-    links = (link for link in failed if link not in delivering or link[::-1] in delivering)
-    return tuple(sorted(links, key=lambda link: [*map(natural_order, link)]))
+    links = sorted(silences_ms, key=lambda link: [*map(natural_order, link)])
+    return {link: silences_ms[link] for link in links if link[::-1] in silences_ms}
 
 
 def describe_unreachable_links(links: Iterable[Link]) -> list[str]:

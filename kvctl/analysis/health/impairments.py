@@ -74,16 +74,18 @@ class Impairments:
         """Combine the snapshots of the responding nodes with the active faults.
 
         The `silent` nodes are running, but missed the poll. They serve the peers that reach them.
+        One whose commits are delayed is unreachable only at times, so just `cut` applies to it.
         """
-        lost = unusable_links(snapshots, silent)
+        lasting = tuple(replace(fault, hits=0) for fault in faults if not fault.first)
+        stalled = {name for fault in lasting if fault.disk_delay_ms for name in fault.nodes or ()}
+        lost = cut | unusable_links(snapshots, silent.keys() - stalled)
         reached = {peer for name, peer in product(snapshots, silent) if (name, peer) not in lost}
         snapshots = {**snapshots, **{name: silent[name] for name in silent if name in reached}}
-        lasting = tuple(replace(fault, hits=0) for fault in faults if not fault.first)
         full = {name for fault in lasting if fault.disk_full for name in fault.nodes or ()}
         nodes = snapshots.items()
         return cls(
             tuple(snapshots),
-            cut | lost,
+            lost,
             lasting,
             rebuilding_ranges(snapshots),
             frozenset(name for name, node in nodes if name in full or not node.accepts_writes),

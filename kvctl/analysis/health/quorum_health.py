@@ -15,6 +15,7 @@ from msgspec import structs
 
 from kvctl.analysis.cluster_view.connectivity import connected_groups
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.cluster_view.unreachable_links import find_severed_links
 from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_availability,
@@ -91,13 +92,19 @@ def status_caveats(status: ClusterStatus, config: ClusterConfig) -> tuple[str, .
 
 
 def check_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing) -> QuorumHealth:
-    """Predict which requests can succeed, and describe each kind that cannot."""
+    """Predict which requests can succeed, and describe each kind that cannot.
+
+    The problems are those of this moment. With caveats, links may fail and recover all the time, so
+    only the severed ones lower the shares, which must remain upper bounds.
+    """
     snapshots = snapshots_of(status)
-    model = status_model(status, config, ring, unusable_links(snapshots, snapshots))
+    model = status_model(status, config, ring, unusable_links(snapshots, config.names))
     problems = _missing_quorums(model, config) + _corruption_risks(status, model, config)
+    if caveats := status_caveats(status, config):
+        severed = find_severed_links(snapshots, config.timing.replica_timeout_ms)
+        model = status_model(status, config, ring, severed)
     if "" in config.linearizable:
         model = model.for_linearizable_keys()
-    caveats = status_caveats(status, config)
     summary = _describe_losses(model, predicted_keys(config.linearizable), is_exact=not caveats)
     if caveats:
         bound = f"{summary}; more requests may fail" if summary else "requests may fail"

@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct
 
-from kvctl.analysis.cluster_view.unreachable_links import find_unreachable_links
+from kvctl.analysis.cluster_view.unreachable_links import find_severed_links
 from kvctl.analysis.health.availability import (
     cluster_outlook,
     describe_exclusions,
@@ -403,8 +403,8 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     status = engine.status(timeout_s=run.request_timeout_s)
     with run.connect_builtin() as client:
         ring = PartitionedRing.from_description(config, fetch_description(client)).active
-    unreachable = find_unreachable_links(snapshots_of(status), config.timing.replica_timeout_ms)
-    model = status_model(status, config, ring, (*links, *unreachable))
+    severed = find_severed_links(snapshots_of(status), config.timing.replica_timeout_ms)
+    model = status_model(status, config, ring, (*links, *severed))
     quorum, caveats = model.quorum, status_caveats(status, config)
     if "" in config.linearizable:  # The empty prefix makes every key linearizable.
         model = model.for_linearizable_keys()

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import node_conditions
+from kvctl.analysis.cluster_view.connectivity import missed_polls, node_conditions
 from kvctl.analysis.cluster_view.observation import NodeResponse, NodeSilent, ProcessStatus
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -142,6 +142,7 @@ class Report(NamedTuple):
     header: str
     header_shares: tuple[float, float]
     header_caveats: tuple[str, ...]
+    has_missed_poll: bool
 
 
 def run_case(case: Case) -> tuple[list[Report], list[float]]:
@@ -164,7 +165,8 @@ def run_case(case: Case) -> tuple[list[Report], list[float]]:
             await asyncio.sleep(1)
             health, outlook = trial.report(), predict_availability(trial.view)
             shares = (1 - outlook.no_read / 64, 1 - outlook.no_write / 64)
-            reports.append(Report(health, trial.header(), shares, view_caveats(trial.view)))
+            caveats, missed = view_caveats(trial.view), missed_polls(trial.view)
+            reports.append(Report(health, trial.header(), shares, caveats, bool(missed)))
         return await requests
 
     new_loop = partial(SimulatedEventLoop, cluster.time)
@@ -197,8 +199,8 @@ def check_case(case: Case) -> None:
 
 @pytest.mark.parametrize(
     "fault",
-    [between(NAMES, NAMES, delay_ms=700), between(NAMES, NAMES, loss=0.7)],
-    ids=["delay", "loss"],
+    [between(NAMES, NAMES, delay_ms=700), *(between(NAMES, NAMES, loss=x) for x in (0.6, 0.7))],
+    ids=["delay", "some loss", "heavy loss"],
 )
 def test_a_fault_on_every_link_is_a_caveat(fault: LinkFault) -> None:
     check_case(Case((fault,)))
@@ -213,6 +215,22 @@ def test_the_shares_match_the_requests_or_are_upper_bounds(seed: int) -> None:
 def test_nodes_that_miss_polls_beside_slow_disks_still_count() -> None:
     reports, (read, _) = run_case(Case((slow_disk("n1", 600), slow_disk("n2", 600))))
     assert read == 1
-    assert any("polls" in caveat for report in reports for caveat in report.status.caveats)
+    assert any(report.has_missed_poll for report in reports)
     assert {(report.status.shares, report.header_shares) for report in reports} == {((1, 1),) * 2}
     assert all(report.header.endswith("; requests may fail") for report in reports)
+
+
+def test_the_header_is_steady_while_peers_lose_and_regain_nodes_with_stalled_disks() -> None:
+    trial = Trial(Case(tuple(slow_disk(name, 5000) for name in NAMES[:3])))
+    trial.inject()
+    headers, shares = [], set()
+    for second in range(60):
+        for name in NAMES[:3]:
+            if not trial.cluster.hosts[name].is_committing:
+                trial.cluster.hosts[name].storage.sync()
+        trial.cluster.run_for(1)
+        health = trial.report()
+        if second >= 30:
+            headers.append(trial.header())
+            shares.add(health.shares)
+    assert len(set(headers)) == len(shares) == 1, headers
