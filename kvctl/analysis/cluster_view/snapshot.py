@@ -449,19 +449,19 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return {fault.id: fault for fault in merge_fault_reports(known)}
 
     @cached_property
-    def unreachable_links(self) -> tuple[Link, ...]:
+    def severed_links(self) -> tuple[Link, ...]:
         """The directed links between responding nodes on which nothing arrives."""
         snapshots = {name: node.snapshot for name, node in self.nodes.items() if node.answers}
         return find_severed_links(snapshots, self.replica_timeout_ms)
 
     @cached_property
     def lost_links(self) -> frozenset[Link]:
-        """The `unreachable_links`, and those on which a node has marked a responding peer down.
+        """The `severed_links`, and those on which a node has marked a responding peer down.
 
         These reveal a network failure whether or not an injected fault explains it.
         """
         serving = {name: node for name, node in self.nodes.items() if node.answers}
-        return frozenset(self.unreachable_links).union(
+        return frozenset(self.severed_links).union(
             (peer, observer)
             for observer, node in serving.items()
             for peer, report in node.snapshot.members.items()

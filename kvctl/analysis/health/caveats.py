@@ -27,7 +27,7 @@ def find_caveats(
     nodes_by_state = {
         "late": running.intersection(lateness.nodes),
         "catching up": running & lateness.catching_up,
-        "not responding to polls": silent,
+        "not responding to polls": {*silent}.difference(lateness.nodes),
     }
     links = [f"{first}<>{second}" for first, second in lateness.links]
     return (
@@ -51,4 +51,4 @@ def fault_caveats(faults: Iterable[LinkFault]) -> Iterator[str]:
 
 
 def with_reasons(clause: str, caveats: Sequence[str]) -> str:
-    return f"{clause} because {summarize_list(caveats)}" if caveats else clause
+    return f"{clause} because {summarize_list(caveats, ' and ')}" if caveats else clause

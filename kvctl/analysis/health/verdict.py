@@ -7,6 +7,7 @@ from itertools import chain
 from typing import Literal, NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import observed_lateness
+from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.cluster_view.unreachable_links import describe_unreachable_links
 from kvctl.analysis.health.availability import (
@@ -57,7 +58,7 @@ def verdict(
     notices += [describe_state(names, state) for state, names in routine_states.items()]
     faults = list(fault_caveats(view.faults.values()))
     if len(sides) == 1:  # Otherwise, the partition accounts for the cuts.
-        notices += describe_unreachable_links(view.unreachable_links)
+        notices += describe_unreachable_links(view.severed_links)
         if unnamed := len(view.faults) - len(faults):
             faults.append(pluralize(unnamed, "other fault" if faults else "active fault"))
 
@@ -84,13 +85,18 @@ def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[s
     lateness, clauses = observed_lateness(view), []
     if names := [name for name in lateness.nodes if name not in except_for]:
         longest_ms = max(lateness.nodes[name].round_trip_ms for name in names)
-        clauses.append(describe_state(names, f"late ({format_duration(longest_ms / 1000)})"))
+        clauses.append(describe_state(names, f"late ({_format_roughly(longest_ms)})"))
     if links := lateness.links:
         subject = f"{len(links)} links are" if len(links) > 1 else f"{'<>'.join(min(links))} is"
-        clauses.append(f"{subject} late ({format_duration(max(links.values()) / 1000)})")
+        clauses.append(f"{subject} late ({_format_roughly(max(links.values()))})")
     if names := [name for name in view.nodes if name in lateness.catching_up - {*except_for}]:
         clauses.append(describe_state(names, "catching up"))
     return clauses
+
+
+def _format_roughly(duration_ms: int) -> str:
+    """Keep two significant digits, so that the sentence does not change with every poll."""
+    return format_duration(float(f"{duration_ms / 1000:.2g}"))
 
 
 def _versions(problems: Sequence[str], faults: Sequence[str], effects: Sequence[str]) -> list[str]:
@@ -124,9 +130,9 @@ def _state(view: ClusterView, name: str, condition: Condition) -> str:
     node = view.nodes[name]
     if condition in (Condition.UP, Condition.CUT):
         return "" if node.snapshot.state == "ok" else node.snapshot.state
+    if node.process is ProcessStatus.RUNNING and name in observed_lateness(view).nodes:
+        return ""  # A late node misses some polls and probes, and is described as late throughout.
     is_silent = condition is Condition.SUSPECT and not node.answers
-    if is_silent and name in observed_lateness(view).nodes:
-        return ""  # It misses the polls, but its peers get responses, so it is described as late.
     return "not responding" if is_silent else condition.value
 
 

@@ -228,7 +228,8 @@ def test_held_hints_are_delivered_only_after_release(
     timed_out = kvctl("wait", "hints=0", "--timeout", "1s")
     assert timed_out.code == 124
     assert " for n3" in timed_out.stderr
-    cluster.disk("n3", full=True)
+    fault = cluster.disk("n3", full=True)
+    wait_until(lambda: f"heal {fault}`" in kvctl("doctor", "-o", "json").text)
     kvctl("hints", "release")
     full = kvctl("handoff", "-o", "json")
     assert (full.code, {queue["state"] for queue in full.document["queues"]}) == (

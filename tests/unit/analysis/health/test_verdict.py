@@ -43,7 +43,7 @@ def test_the_verdict_and_the_ring_account_for_allow_stale() -> None:
 
 
 def test_a_late_link_is_named() -> None:
-    late = {"n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3000}}
+    late = {"n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3020}}
     view = view_after(*all_up(), node_response("n1", BEGAN_MS + 2000, peers=late))
     severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
     assert (severity, texts[-1]) == ("notice", "n1<>n2 is late (3s); requests may fail")
