@@ -16,7 +16,7 @@ from typing import NamedTuple
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition, NodeView, Onset
 from kvctl.engine.lateness import Lateness, find_lateness
-from kvctl_node.protocol.link_fault import Link
+from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 
 Sides = tuple[frozenset[str], ...]
@@ -107,11 +107,19 @@ def missed_polls(view: ClusterView) -> dict[str, NodeSnapshot]:
     A node that its peers have marked down is left out, unless a slow disk explains that.
     """
     running = (name for name in view.silent if view.nodes[name].process is ProcessStatus.RUNNING)
+    delayed = delayed_disks(view.faults.values())
     return {
         name: view.nodes[name].snapshot
         for name in running
-        if peer_verdict(view, name).condition is not Condition.DOWN or _has_slow_disk(view, name)
+        if name in delayed
+        or _has_slow_disk(view, name)
+        or peer_verdict(view, name).condition is not Condition.DOWN
     }
+
+
+def delayed_disks(faults: Iterable[LinkFault]) -> set[str]:
+    """Return the nodes whose commits a fault delays."""
+    return {name for fault in faults if fault.disk_delay_ms for name in fault.nodes or ()}
 
 
 def _has_slow_disk(view: ClusterView, name: str) -> bool:

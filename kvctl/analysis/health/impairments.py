@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.connectivity import (
     RebuildingRanges,
+    delayed_disks,
     reachability,
     rebuilding_ranges,
 )
@@ -77,8 +78,7 @@ class Impairments:
         One whose commits are delayed is unreachable only at times, so just `cut` applies to it.
         """
         lasting = tuple(replace(fault, hits=0) for fault in faults if not fault.first)
-        stalled = {name for fault in lasting if fault.disk_delay_ms for name in fault.nodes or ()}
-        lost = cut | unusable_links(snapshots, silent.keys() - stalled)
+        lost = cut | unusable_links(snapshots, silent.keys() - delayed_disks(lasting))
         reached = {peer for name, peer in product(snapshots, silent) if (name, peer) not in lost}
         snapshots = {**snapshots, **{name: silent[name] for name in silent if name in reached}}
         full = {name for fault in lasting if fault.disk_full for name in fault.nodes or ()}

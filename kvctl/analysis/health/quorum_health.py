@@ -103,6 +103,7 @@ def check_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing
     if caveats := status_caveats(status, config):
         severed = find_severed_links(snapshots, config.timing.replica_timeout_ms)
         model = status_model(status, config, ring, severed)
+        problems = problems or _missing_quorums(model, config)
     if "" in config.linearizable:
         model = model.for_linearizable_keys()
     summary = _describe_losses(model, predicted_keys(config.linearizable), is_exact=not caveats)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple
 
-from kvctl.analysis.cluster_view.connectivity import observed_lateness
+from kvctl.analysis.cluster_view.connectivity import missed_polls, observed_lateness
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.cluster_view.unreachable_links import describe_unreachable_links
@@ -132,8 +132,7 @@ def _state(view: ClusterView, name: str, condition: Condition) -> str:
         return "" if node.snapshot.state == "ok" else node.snapshot.state
     if node.process is ProcessStatus.RUNNING and name in observed_lateness(view).nodes:
         return ""  # A late node misses some polls and probes, and is described as late throughout.
-    is_silent = condition is Condition.SUSPECT and not node.answers
-    return "not responding" if is_silent else condition.value
+    return "not responding" if name in missed_polls(view) else condition.value
 
 
 def _warning(view: ClusterView, name: str) -> str:

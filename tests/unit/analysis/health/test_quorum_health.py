@@ -16,7 +16,7 @@ from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.topology.active_ring import ActiveRing
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, node_response
-from tests.unit.analysis.health.injected_faults import between
+from tests.unit.analysis.health.injected_faults import between, slow_disk
 
 SPECS = tuple(NodeSpec(name, f"tcp://127.0.0.1:{7000 + i}") for i, name in enumerate(NAMES))
 RING = PartitionMap(1, NO_PREVIOUS, NAMES, (NAMES[:3], NAMES[2:]))
@@ -90,6 +90,15 @@ def test_a_node_that_misses_the_poll_counts_while_its_peers_reach_it(
     health = check(replace(status, nodes=(*silent, *status.nodes[2:])))
     assert (health.shares, bool(health.problems)) == ((readable, 1.0), not is_reached)
     assert health.caveats == ("n1,n2 are not responding to polls",)
+
+
+def test_the_check_fails_while_a_stalled_node_is_unreachable_for_a_moment() -> None:
+    peers = {name: {"reachable": name != "n1"} for name in NAMES}
+    status = status_with(**{name: {"peers": peers} for name in NAMES})
+    nodes = (build_node_status(SPECS[0], "unresponsive"), *status.nodes[1:])
+    stalls = (slow_disk("n1", 5000), slow_disk("n2", 5000))
+    health = check(replace(status, nodes=nodes, in_force=stalls))
+    assert health.problems and health.shares == (1.0, 0.5)
 
 
 @pytest.mark.parametrize(
