@@ -155,7 +155,8 @@ class AwaitingQuorum(Quorum):
     ) -> None:
         """With `needs_acks`, a failure of an `awaited` node misses the quorum.
 
-        Otherwise, the failure only ends the wait for that node.
+        Otherwise, the request then awaits all its other nodes, because a slower primary may be the
+        only current one that is left.
         """
         super().__init__(groups, nodes)
         self.awaited = awaited
@@ -171,8 +172,10 @@ class AwaitingQuorum(Quorum):
         self._check_awaited()
 
     def _check_awaited(self) -> None:
-        if self._needs_acks and any(node in self.failed for node in self.awaited):
-            self.is_reached, self.is_missed = False, True
-        else:
-            is_waiting = any(map(self.is_waiting_for, self.awaited))
-            self.is_reached = max(self._remaining) <= 0 and not is_waiting
+        if any(node in self.failed for node in self.awaited):
+            if self._needs_acks:
+                self.is_reached, self.is_missed = False, True
+                return
+            self.awaited = tuple(self.nodes)
+        is_waiting = any(map(self.is_waiting_for, self.awaited))
+        self.is_reached = max(self._remaining) <= 0 and not is_waiting

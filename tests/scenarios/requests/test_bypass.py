@@ -312,3 +312,15 @@ def test_request_that_expires_while_it_is_forwarded_blames_the_link():
     cluster.send("n4", replace(request, deadline_ms=cluster.now.wall_ms + 20))
     failed = cluster.await_reply(request.id)
     assert failed.message.startswith("n4 forwarded the request") and "clock" not in failed.hint
+
+
+def test_read_waits_for_a_late_primary_if_the_prompt_one_cannot_answer():
+    cluster = LateCluster()
+    key = cluster.key_on(*names(3))
+    hold_hints(cluster)
+    set_links(cluster, between(["n1"], names(5), TOO_LATE_S))
+    cluster.client.put(key, "v", w=3)
+    set_links(cluster, between(["n3"], names(5), 0.7))
+    assert lags(cluster) == {"n1": Lag.CATCHING_UP}
+    cluster.corrupt_record("n2", key)
+    assert cluster.client.get(key, via="n1", r=1).replied == ("n1", "n3")
