@@ -51,4 +51,4 @@ def fault_caveats(faults: Iterable[LinkFault]) -> Iterator[str]:
 
 
 def with_reasons(clause: str, caveats: Sequence[str]) -> str:
-    return f"{clause} because {summarize_list(caveats, ' and ')}" if caveats else clause
+    return f"{clause} because {summarize_list(caveats, ' and ')}"

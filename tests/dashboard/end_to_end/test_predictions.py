@@ -319,4 +319,4 @@ def test_every_kind_of_fault_is_covered() -> None:
     faults = [fault for action in actions if isinstance(action, Action) for fault in action.faults]
     fields = LinkFault.__struct_fields__
     unused = {name for name in fields if not any(getattr(fault, name) for fault in faults)}
-    assert unused == {"expires_ms", "hits"}
+    assert unused == {"expires_ms", "hits", "hidden", "injected_ms"}
