@@ -30,13 +30,16 @@ from kvctl.engine.reports import ClusterStatus, NodeStatus, snapshots_of
 from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import describe_state, natural_order, summarize_list
-from kvctl_node.membership.pace import COMMITS_PER_WRITE, LATE_LABELS, Pace, next_pace
+from kvctl_node.membership.pace import (
+    COMMITS_PER_WRITE,
+    LATE_LABELS,
+    QUEUED_COMMITS_MAX,
+    Pace,
+    next_pace,
+)
 from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
 from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
-
-QUEUED_COMMITS_MAX = 4
-"""The most commits that a probe's round trip is taken to include."""
 
 
 class LateNode(NamedTuple):

@@ -26,5 +26,6 @@ The checkers allow for the documented exceptions, so any failing seed is a bug.
 
 `operator/` runs the code behind `kvctl node`, and checks that its recovery commands work.
 `lab_export/` converts a failure to a lab script, and `consensus/` simulates topology consensus on
-its own.
+its own. `timeline/` checks the account that the timeline and the load page give of
+overlapping faults.
 """

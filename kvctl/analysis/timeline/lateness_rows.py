@@ -36,6 +36,8 @@ class LatenessReplay:
 
     def __init__(self, members: Collection[str], replica_timeout_ms: int) -> None:
         self._responding = set(members)
+        self._halted: set[str] = set()
+        """The nodes that the operator has stopped, whose last responses may still be in flight."""
         self._replica_timeout_ms = replica_timeout_ms
         self._paces: dict[tuple[str, str], PeerSnapshot] = {}
         """The latest report of each observer about each peer that it finds late."""
@@ -61,9 +63,10 @@ class LatenessReplay:
         node, peer = direction = event.node, str(event.fields.get("peer"))
         action, member = OPERATOR_KINDS.get(event.kind), str(event.fields.get("member"))
         if event.kind == "member_left" or (action and not action.is_recovery):
-            self._responding.discard(member)
+            self._halted.add(member)
         elif event.kind == "node_started":  # A restart discards the measurements at both ends.
             self._responding.add(node)
+            self._halted.discard(node)
             self._commits_ms.pop(node, None)
             self._paces = {ends: pace for ends, pace in self._paces.items() if node not in ends}
         elif event.kind == "peer_unreachable":
@@ -74,14 +77,18 @@ class LatenessReplay:
             self._unreachable.discard(direction)
             self._responding.add(peer)
         elif event.kind in PACE_KINDS:
-            self._commits_ms[peer] = integer_field(event, "commit_ms")
-            self._commits_ms[node] = integer_field(event, "own_commit_ms")
+            for name, field in ((peer, "commit_ms"), (node, "own_commit_ms")):
+                if field in event.fields:  # Nodes before release 0.20.0 log neither.
+                    self._commits_ms[name] = integer_field(event, field)
             self._paces.pop(direction, None)
             if event.kind == "peer_late":
-                pace, figure = str(event.fields.get("pace")), integer_field(event, "round_trip_ms")
-                self._paces[direction] = PeerSnapshot(pace=pace, round_trip_ms=figure)
+                self._paces[direction] = PeerSnapshot(
+                    pace=str(event.fields.get("pace")),
+                    round_trip_ms=integer_field(event, "round_trip_ms"),
+                    commit_ms=integer_field(event, "commit_ms"),
+                )
         elif action:
-            self._responding.add(member)
+            self._halted.discard(member)
 
     def _snapshot(self, name: str) -> NodeSnapshot:
         peers = {
@@ -93,7 +100,9 @@ class LatenessReplay:
         return NodeSnapshot(peers=peers, commit_ms=self._commits_ms.get(name))
 
     def _judge(self, burst: Sequence[NodeEvent]) -> Iterator[TimelineRow]:
-        observers = sorted(self._responding, key=natural_order) if self._paces else ()
+        observers = (
+            sorted(self._responding - self._halted, key=natural_order) if self._paces else ()
+        )
         snapshots = {name: self._snapshot(name) for name in observers}
         before, now = self._shown, find_lateness(snapshots, self._replica_timeout_ms)
         for name in (name for name in before.nodes if name not in now.nodes):

@@ -467,6 +467,7 @@ COMMANDS: dict[str, DashboardCommand] = {
     "gossip": _page_command("gossip", "overview"),
     "watch": _page_command("watch", "overview"),
     "events": _page_command("events", "timeline", Capability.EVENTS),
+    "timeline": _page_command("timeline", "timeline", Capability.EVENTS),
     "faults": _page_command("faults", "timeline", Capability.EVENTS),
     "metrics": _page_command("metrics", "load"),
     "logs": ViewCommand(

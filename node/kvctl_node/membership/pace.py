@@ -17,12 +17,16 @@ from __future__ import annotations
 import math
 from collections import deque
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 SAMPLES: Final = 3
 """The number of samples in a round trip's median, so that one outlier has no effect."""
 COMMITS_PER_WRITE: Final = 2
 """The most commits that a write waits for."""
+QUEUED_COMMITS_MAX: Final = 4
+"""The most commits that a probe's round trip is taken to include."""
+REPORT_RATIO: Final = 1.5
+"""The factor by which a late peer's figure must change before it is logged again."""
 FAST_SHARE: Final = 0.2
 """The share of the timeout below which a response time is clearly not late."""
 BURST_S: Final = 0.1
@@ -53,6 +57,33 @@ def next_pace(current: Pace, response_s: float, timeout_s: float) -> Pace:
         if response_s >= timeout_s * (ends if current >= pace else begins):
             return pace
     return Pace.PROMPT
+
+
+class PaceReport(NamedTuple):
+    """What a node logs about a late peer."""
+
+    pace: Pace
+    cause: str
+    """`disk` or `own disk` if the commits of the peer or of this node explain the pace."""
+    figure_ms: int
+    """The duration of those commits, or else the round trip."""
+
+    @classmethod
+    def diagnose(
+        cls, pace: Pace, round_trip_ms: int, commits_ms: tuple[int, int], timeout_ms: int
+    ) -> PaceReport:
+        """Find the cause, given the duration of the peer's commits and of this node's."""
+        for cause, commit_ms in zip(("disk", "own disk"), commits_ms, strict=True):
+            is_late = next_pace(Pace.PROMPT, COMMITS_PER_WRITE * commit_ms, timeout_ms)
+            if is_late or round_trip_ms < QUEUED_COMMITS_MAX * commit_ms:
+                return cls(pace, cause, commit_ms)
+        return cls(pace, "", round_trip_ms)
+
+    def supersedes(self, logged: PaceReport) -> bool:
+        """Return whether this report differs enough from the last one to be logged."""
+        low_ms, high_ms = sorted((self.figure_ms, logged.figure_ms))
+        is_alike = (self.pace, self.cause) == (logged.pace, logged.cause)
+        return not is_alike or high_ms > REPORT_RATIO * low_ms
 
 
 class RoundTrips:

@@ -123,7 +123,9 @@ def test_since_filters_by_age(nodes: Path, kvctl: Command, monkeypatch: pytest.M
 
 
 @pytest.mark.usefixtures("no_earlier_garbage")
-@pytest.mark.parametrize("command", [("events",), ("logs", "--tail", "1"), ("why", "k")])
+@pytest.mark.parametrize(
+    "command", [("events",), ("timeline",), ("logs", "--tail", "1"), ("why", "k")]
+)
 def test_no_file_is_left_open(
     command: tuple[str, ...], nodes: Path, kvctl: Command, recwarn: pytest.WarningsRecorder
 ) -> None:

@@ -72,6 +72,7 @@ def test_a_cluster_directory_names_its_engine(capsys: pytest.CaptureFixture[str]
     ("line", "usage", "feature"),
     [
         ("why k", "why", "key histories"),
+        ("timeline", "timeline", "node events"),
         ("node add", "node add", "membership changes"),
         ("link n1>n2 --delay 5ms", "link --delay", "delaying messages"),
     ],

@@ -9,6 +9,7 @@ import pytest
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.errors import UnavailableError
 from kvctl_node.membership.disk_probe import TEST_INTERVAL_S, DiskProbe
+from kvctl_node.membership.pace import Pace, PaceReport
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import FailureCause
 from kvctl_node.protocol.peer_messages import Lag, Ping, PingAck
@@ -127,6 +128,39 @@ def test_each_change_of_pace_is_one_event_and_needs_no_further_round():
     cluster.run_for(1.1)
     [(_, prompt)] = events_of(cluster, "peer_prompt")
     assert prompt["peer"] == "n2" and prompt["round_trip_ms"] < 10
+
+
+def test_a_late_peer_is_logged_again_only_if_its_figure_or_cause_changes():
+    cluster = PinnedCluster(2, r=1, w=1)
+    for delay_s in (0.9, 1.2, 1.5):
+        cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=delay_s)
+        cluster.run_for(8)
+    cluster.hosts["n2"].storage.commit_delay_s = 0.6
+    cluster.hosts["n2"].storage.commit_durations_s = (0.6, 0.6)
+    cluster.run_for(2.6)
+    reports = [fields for _, fields in events_of(cluster, "peer_late")]
+    assert [round(fields["round_trip_ms"], -2) for fields in reports[:2]] == [900, 1500]
+    assert [(fields.get("cause"), fields["commit_ms"]) for fields in reports[:3]] == [
+        (None, 0),
+        (None, 0),
+        ("disk", 600),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("round_trip_ms", "commits_ms", "expected"),
+    [
+        (900, (0, 0), ("", 900)),
+        (900, (225, 0), ("", 900)),
+        (900, (300, 0), ("disk", 300)),
+        (5000, (400, 500), ("disk", 400)),
+        (900, (0, 500), ("own disk", 500)),
+    ],
+)
+def test_a_disk_is_the_cause_if_it_is_late_or_explains_the_round_trip(
+    round_trip_ms, commits_ms, expected
+):
+    assert PaceReport.diagnose(Pace.LATE, round_trip_ms, commits_ms, 2000)[1:] == expected
 
 
 def test_stall_event_has_the_duration_of_the_stall_and_of_the_commits():

@@ -66,6 +66,17 @@ def test_a_new_pace_gets_a_row() -> None:
     assert reports.rows()[1][1].startswith("n2 is too late")
 
 
+def test_two_slow_disks_are_named_also_beside_a_node_that_logs_no_cause() -> None:
+    reports = Reports()
+    for node, peer in ("n1", "n2"), ("n2", "n1"), ("n3", "n1"), ("n3", "n2"):
+        commits = {"commit_ms": 600, "own_commit_ms": 0 if node == "n3" else 600}
+        reports.add(node, 1, "peer_late", peer=peer, round_trip_ms=900, pace="late", **commits)
+    assert reports.late(9, "n1>n3").rows() == [
+        (1, "n1 is late: its disk is slow (commits take 600ms)  (reported by n2,n3)"),
+        (1, "n2 is late: its disk is slow (commits take 600ms)  (reported by n1,n3)"),
+    ]
+
+
 def test_one_late_link_blames_neither_end() -> None:
     reports = Reports().late(1, "n2>n1 n1>n2", 2400, "too late")
     assert reports.prompt(30, "n2>n1").late(30, "n1>n2").prompt(31, "n1>n2").rows() == [
