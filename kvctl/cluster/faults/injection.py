@@ -169,12 +169,29 @@ class Network:
         return stored_faults(self._directory, nodes or node_directories(self._directory))
 
     def reveal(self) -> None:
-        """Make the hidden faults visible, without healing them."""
+        """Make the hidden faults visible, without healing them.
+
+        Each node's copy is revealed on its own, so a second call completes an interrupted one.
+        """
         with self._lock() as config:
-            for fault in self._active_faults(config):
-                if fault.hidden:
-                    silent = self._distribute(config, replace(fault.revealed(), hits=0)).later
-                    self._log(append_revealed, [(name, fault.at(name)) for name in silent])
+            copies: dict[str, dict[str, LinkFault]] = {}
+            for name, faults in self._faults_by_node(config).items():
+                for fault in faults:
+                    if fault.hidden:
+                        copies.setdefault(fault.id, {})[name] = fault
+            for hidden in copies.values():
+                visible = {name: replace(copy.revealed(), hits=0) for name, copy in hidden.items()}
+                silent = self._send(config, visible)
+                self._log(append_revealed, [(name, hidden[name]) for name in silent])
+
+    def reveal_before_removal(self, name: str) -> None:
+        """Report the hidden faults that will end with a stopped node, because no other has them."""
+        others = [other for other in node_directories(self._directory) if other != name]
+        remaining = {fault.id for fault in stored_faults(self._directory, others)}
+        ending = [
+            fault for fault in read_faults(self._faults_path(name)) if fault.id not in remaining
+        ]
+        self._log(append_revealed, [(name, fault) for fault in ending if fault.hidden])
 
     def heal(self, fault_id: str = "") -> Healed:
         """Heal one fault, or all faults, immediately on every responsive or stopped node.
@@ -307,27 +324,40 @@ class Network:
             )
 
     def _distribute(self, config: ClusterConfig, fault: LinkFault) -> Injected:
-        """Send a fault to the nodes that it affects.
-
-        If a node does not respond, the fault is written to that node's file instead.
-        """
-        arguments = {name: fault.at(name) for name in config.names if fault.touches(name)}
-        responses = self._query(config, FAULT_SET, arguments)
-        unresponsive = tuple(name for name in arguments if name not in responses)
-        for name in unresponsive:
-            path = self._faults_path(name)
-            stored = read_faults(path)
-            others = [existing for existing in stored if existing.id != fault.id]
-            hits = sum(existing.hits for existing in stored if existing.id == fault.id)
-            write_faults(path, [*others, replace(arguments[name], hits=hits)])
-        applied = tuple(name for name in arguments if name in responses)
+        """Send a fault to the nodes that it affects."""
+        parts = {name: fault.at(name) for name in config.names if fault.touches(name)}
+        unresponsive = self._send(config, parts)
+        applied = tuple(name for name in parts if name not in unresponsive)
         return Injected(fault, applied, unresponsive, self._heal_if_active)
 
-    def _active_faults(self, config: ClusterConfig) -> tuple[LinkFault, ...]:
+    def _send(self, config: ClusterConfig, parts: Mapping[str, LinkFault]) -> tuple[str, ...]:
+        """Send each node its part of a fault, and return the nodes that did not respond.
+
+        Their parts are written to their files instead.
+        """
+        responses = self._query(config, FAULT_SET, parts)
+        unresponsive = tuple(name for name in parts if name not in responses)
+        for name in unresponsive:
+            path, part = self._faults_path(name), parts[name]
+            stored = read_faults(path)
+            others = [existing for existing in stored if existing.id != part.id]
+            hits = sum(existing.hits for existing in stored if existing.id == part.id)
+            write_faults(path, [*others, replace(part, hits=hits)])
+        return unresponsive
+
+    def _faults_by_node(self, config: ClusterConfig) -> dict[str, Sequence[LinkFault]]:
+        """Return each node's faults. Those from an unresponsive node's file may have expired."""
         responses = self._query(config, FAULTS, dict.fromkeys(config.names, NoArguments()))
-        found = [fault for response in responses.values() for fault in response.including_hidden]
-        unresponsive = [name for name in node_directories(self._directory) if name not in responses]
-        found += stored_faults(self._directory, unresponsive)
+        found: dict[str, Sequence[LinkFault]] = {
+            name: response.including_hidden for name, response in responses.items()
+        }
+        for name in node_directories(self._directory):
+            if name not in responses:
+                found[name] = read_faults(self._faults_path(name))
+        return found
+
+    def _active_faults(self, config: ClusterConfig) -> tuple[LinkFault, ...]:
+        found = [fault for faults in self._faults_by_node(config).values() for fault in faults]
         return self._counts.with_hits(merge_unexpired([*found, *self._gateways.faults()]))
 
     def _heal(self, config: ClusterConfig, fault_id: str) -> Healed:

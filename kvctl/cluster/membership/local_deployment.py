@@ -205,6 +205,7 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     encryption key is kept, because clients associate it with the name.
     """
     stop_nodes(state, (name,))
+    Network(state.directory, state.caller).reveal_before_removal(name)
     save_overruled_disks(state, (name,))
     if state.run.was_split and not is_empty:
         save_losing_disk(state, name)

@@ -9,11 +9,13 @@ import pytest
 
 from kvctl.analysis.timeline.interventions import Action, find_actions
 from kvctl.api import Cluster
+from kvctl.cluster.faults.fault_files import read_faults, write_faults
 from kvctl.cluster.processes.version_skew import CURRENT_RELEASE, Release
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.up_options import UpOptions
 from kvctl.processes.logs import read_events
 from kvctl.tcp_faults.gateway_files import read_plan
+from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError, StoreError
 from tests.cluster.fast_timing import fast_config
 from tests.cluster.manage.test_version_skew import restart_with
@@ -120,3 +122,33 @@ def test_nothing_is_injected_if_an_affected_node_runs_an_earlier_release(
         assert cluster.partition("n1", "n3", hidden=True) == "f1"
     finally:
         cluster.restart("n2")
+
+
+@pytest.mark.ci
+def test_a_second_reveal_completes_an_interrupted_one(cluster: Cluster) -> None:
+    cluster.link("n1<>n3", delay="1ms", hidden=True)
+    cluster.kill("n3")
+    path = cluster.directory.node("n3") / FAULTS_FILE
+    still_hidden = list(read_faults(path))
+    cluster.faults(reveal=True)
+    write_faults(path, still_hidden)
+    cluster.faults(reveal=True)
+    assert [bool(fault.hidden) for fault in read_faults(path)] == [False]
+
+
+@pytest.mark.ci
+def test_a_fault_that_expired_on_a_stopped_node_is_revealed(cluster: Cluster) -> None:
+    cluster.kill("n2")
+    cluster.disk("n2", delay="1ms", for_s=0.1, hidden=True)
+    wait_until(lambda: not cluster.faults())
+    cluster.faults(reveal=True)
+    assert len(injections(cluster)) == 1
+
+
+@pytest.mark.ci
+def test_removing_the_only_affected_node_reveals_the_fault() -> None:
+    with Cluster(config=fast_config(UpOptions(nodes=4))) as cluster:
+        cluster.disk("n2", delay="1ms", hidden=True)
+        cluster.link("n2<>n3", delay="1ms", hidden=True)
+        cluster.remove_node("n2")
+        assert [action.events[0].fields["fault_kind"] for action in injections(cluster)] == ["disk"]
