@@ -25,7 +25,7 @@ GUIDE_GROUPS = {
     "Applications": ("python", "data-types", "expiry", "redis", "http", "cassandra", "scripts"),
     "Testing": ("simulate", "check"),
     "Operations": ("membership", "data-centers", "copies", "monitoring", "records", "upgrade"),
-    "Teaching": ("lab", "assignments"),
+    "Teaching": ("game-day", "lab", "assignments"),
 }
 """The pages in `guides`, by subject and in reading order."""
 
