@@ -95,12 +95,16 @@ class Failures(msgspec.Struct, frozen=True):
         return Span(self.first_ms, self.last_ms)
 
     @property
-    def details(self) -> str:
-        """The causes and outcomes, as in `no quorum  (90 rejected)`. It is safe to print."""
-        causes = ", ".join(cause for cause, _ in Counter(self.causes).most_common())
+    def listed_causes(self) -> str:
+        """The causes, most frequent first, in a form that is safe to print."""
+        causes = Counter(self.causes).most_common()
+        return escape_unprintable(", ".join(cause for cause, _ in causes))
+
+    @property
+    def outcomes(self) -> str:
+        """The count of each outcome that occurred, as in `90 rejected, 2 unknown`."""
         counts = {"rejected": self.rejected, "unknown": self.unknown}
-        outcomes = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
-        return f"{escape_unprintable(causes)}  ({outcomes})"
+        return ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
 
     def __add__(self, other: Failures) -> Failures:
         return Failures(

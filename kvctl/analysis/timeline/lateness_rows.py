@@ -26,7 +26,7 @@ QUIET_MS = 2000
 """How long the reports must pause before they are judged. The first of a burst can mislead."""
 FIGURE_RATIO_MAX = 1.25
 """How much a late node's or link's figure can change before it gets a new row."""
-_REPORT_KINDS = PACE_KINDS | {"peer_unreachable", "peer_reachable", "node_started"}
+_REPORT_KINDS = PACE_KINDS | {"peer_unreachable", "peer_reachable", "node_started", "was_stalled"}
 _EXIT_REASONS = ("connection closed", "stopping")
 _PROMPT, _UNREACHABLE = PeerSnapshot(pace=Pace.PROMPT.label), PeerSnapshot()
 
@@ -77,18 +77,26 @@ class LatenessReplay:
             self._unreachable.discard(direction)
             self._responding.add(peer)
         elif event.kind in PACE_KINDS:
-            for name, field in ((peer, "commit_ms"), (node, "own_commit_ms")):
-                if field in event.fields:  # Nodes before release 0.20.0 log neither.
-                    self._commits_ms[name] = integer_field(event, field)
-            self._paces.pop(direction, None)
-            if event.kind == "peer_late":
-                self._paces[direction] = PeerSnapshot(
-                    pace=str(event.fields.get("pace")),
-                    round_trip_ms=integer_field(event, "round_trip_ms"),
-                    commit_ms=integer_field(event, "commit_ms"),
-                )
+            self._apply_pace(event, peer)
+        elif event.kind == "was_stalled" and any(node in ends for ends in self._paces):
+            # Only a late link guarantees a later report, which replaces this figure.
+            self._commits_ms[node] = integer_field(event, "commit_ms")
         elif action:
             self._halted.discard(member)
+
+    def _apply_pace(self, event: NodeEvent, peer: str) -> None:
+        if event.kind == "peer_late":
+            self._paces[event.node, peer] = PeerSnapshot(
+                pace=str(event.fields.get("pace")),
+                round_trip_ms=integer_field(event, "round_trip_ms"),
+                commit_ms=integer_field(event, "commit_ms"),
+            )
+        else:
+            self._paces.pop((event.node, peer), None)
+        for name, field in ((peer, "commit_ms"), (event.node, "own_commit_ms")):
+            # Nodes before release 0.20.0 log neither field, but a prompt peer implies fast disks.
+            if field in event.fields or event.kind == "peer_prompt":
+                self._commits_ms[name] = integer_field(event, field)
 
     def _snapshot(self, name: str) -> NodeSnapshot:
         peers = {

@@ -3,7 +3,7 @@
     12:00:10.080  operator killed n2,n3
     12:00:10      1,500 requests from bench failed within 15s
     12:00:10.089  n2,n3 are suspect: connection closed  (reported by n1)
-    12:00:10.093  4,512 attempts failed at n1 within 15s: no quorum  (4,512 rejected)
+    12:00:10.093  4,512 attempts failed within 15s: no quorum  (4,512 rejected; reported by n1)
     12:00:24.535  operator started n2,n3
     12:00:25.565  n2,n3 caught up on 3,342 hints from n1  (within 2s)
 
@@ -89,8 +89,9 @@ def _attempt_rows(events: Sequence[NodeEvent], now_ms: int) -> Iterator[Timeline
     for failures, group in failure_periods(events):
         nodes, span = escape_unprintable(format_names({item.node for item in group})), failures.span
         is_ongoing = span.is_open(now_ms)
-        summary = f"{pluralize(failures.count, 'attempt')} failed at {nodes}"
-        text = f"{summary} within {span.length}{', ongoing' * is_ongoing}: {failures.details}"
+        summary = f"{pluralize(failures.count, 'attempt')} failed within {span.length}"
+        note = f"{failures.outcomes}; reported by {nodes}"
+        text = f"{summary}{', ongoing' * is_ongoing}: {failures.listed_causes}  ({note})"
         row = TimelineRow(span.began_ms, text, group, group[0], until_ms=span.ended_ms)
         yield row._replace(failed=failures.count, is_ongoing=is_ongoing)
 

@@ -127,3 +127,8 @@ def test_the_clients_log_may_have_lost_rows_once_it_has_all_of_its_files(
     append_row(shop.client_load_path, ClientLoad(to_ms(5), 1000, "a", "bench", True, ok=1))
     shop.client_load_path.rename(f"{shop.client_load_path}.{suffix}")
     assert kvctl("timeline", "-o", "json").document["incomplete_before"] == expected
+
+
+def test_a_corrupt_client_log_has_no_rows(shop: ClusterDirectory, kvctl: Command) -> None:
+    shop.client_load_path.with_name(f"{shop.client_load_path.name}.2").write_text("garbage\n")
+    assert texts(kvctl) == []

@@ -124,6 +124,20 @@ def test_the_rows_of_a_late_node_have_it_as_their_subject() -> None:
     assert [row.subject for row in found] == ["n2"] * 2
 
 
+def test_the_row_of_a_late_link_has_no_single_subject() -> None:
+    [row] = timeline_rows(Reports().late(1, "n1>n2").events, members=["n1", "n2", "n3"], now_ms=0)
+    assert "link" in row.text and not row.subject
+
+
+def test_a_stall_names_the_disk_behind_a_late_link_until_the_link_recovers() -> None:
+    reports = Reports().late(1, "n2>n3")
+    reports.add("n2", 9, "was_stalled", stalled_ms=3000, commit_ms=3000)
+    assert [text.partition("  ")[0] for _, text in reports.prompt(30, "n2>n3").rows()[1:]] == [
+        "n2 is too late: its disk is slow (commits take 3s)",
+        "n2 is no longer late",
+    ]
+
+
 def test_a_link_can_recover_while_another_becomes_late() -> None:
     reports = Reports().late(1, "n1>n2").prompt(9, "n1>n2").late(10, "n10>n3")
     assert reports.rows(nodes=10)[1:] == [

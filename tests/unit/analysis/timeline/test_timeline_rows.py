@@ -39,7 +39,7 @@ def test_cause_detection_impact_and_recovery_each_have_a_row_with_their_own_time
         (2, "n1,n3 stored 20 hints for n2"),
         (5, "n2 is down  (reported by n1,n3)"),
         (10, "operator killed n3"),
-        (10, "3,000 attempts failed at n1 within 10s: no quorum  (3,000 rejected)"),
+        (10, "3,000 attempts failed within 10s: no quorum  (3,000 rejected; reported by n1)"),
         (19, "operator started n2,n3"),
         (21, "n2 caught up on 20 hints from n1,n3  (within 2s)"),
     ]
@@ -197,10 +197,10 @@ def test_a_period_adds_up_all_nodes_and_ends_after_a_pause() -> None:
     assert rows(history) == [
         (
             0,
-            "8 attempts failed at n1,n2 within 7s: no quorum, replica timeout  "
-            "(6 rejected, 2 unknown)",
+            "8 attempts failed within 7s: no quorum, replica timeout  "
+            "(6 rejected, 2 unknown; reported by n1,n2)",
         ),
-        (11, "1 attempt failed at n1 within 1s: no quorum  (1 rejected)"),
+        (11, "1 attempt failed within 1s: no quorum  (1 rejected; reported by n1)"),
     ]
 
 
