@@ -94,16 +94,18 @@ def status_caveats(status: ClusterStatus, config: ClusterConfig) -> tuple[str, .
 def check_quorums(status: ClusterStatus, config: ClusterConfig, ring: ActiveRing) -> QuorumHealth:
     """Predict which requests can succeed, and describe each kind that cannot.
 
-    The problems are those of this moment. With caveats, links may fail and recover all the time, so
-    only the severed ones lower the shares, which must remain upper bounds.
+    With caveats, links may fail and recover all the time, so only the severed ones lower the
+    shares, which must remain upper bounds. If those links cost no quorum, the problems are those of
+    this moment.
     """
     snapshots = snapshots_of(status)
     model = status_model(status, config, ring, unusable_links(snapshots, config.names))
-    problems = _missing_quorums(model, config) + _corruption_risks(status, model, config)
+    missing, risks = _missing_quorums(model, config), _corruption_risks(status, model, config)
     if caveats := status_caveats(status, config):
         severed = find_severed_links(snapshots, config.timing.replica_timeout_ms)
         model = status_model(status, config, ring, severed)
-        problems = problems or _missing_quorums(model, config)
+        missing = _missing_quorums(model, config) or missing
+    problems = missing + risks
     if "" in config.linearizable:
         model = model.for_linearizable_keys()
     summary = _describe_losses(model, predicted_keys(config.linearizable), is_exact=not caveats)
