@@ -98,7 +98,7 @@ def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Clust
             await browser.press("K")
             await browser.until(lambda text: "this dashboard is read-only" in text)
             cluster.client().put("from-a-terminal", b"1")
-            await browser.until(lambda text: "put from-a-terminal" in text)
+            await browser.until(lambda text: "put  from-a-terminal" in text)
             await browser.press("6")
             await browser.until(TIMELINE_EVENT.search)
             await browser.press("s")
