@@ -65,7 +65,8 @@ def test_quorum_of_two_also_waits_for_an_awaited_node(replies, needs_acks, outco
         else:
             quorum.add_failure(node)
     assert (quorum.is_reached, quorum.is_missed) == (outcome == "reached", outcome == "missed")
-    assert quorum.tally("write").awaited == ["c"]
+    awaits_all = "-c" in replies and not needs_acks
+    assert quorum.tally("write").awaited == ([*"abc"] if awaits_all else ["c"])
 
 
 members = st.sets(st.sampled_from(NODES), min_size=1, max_size=4)
