@@ -21,9 +21,6 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from kvctl._compat import aliases as _aliases
-from kvctl_node._compat.finder import install_aliases as _install_aliases
-
 if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.api import Cluster as Cluster
     from kvctl.client.async_client import AsyncClient as AsyncClient
@@ -170,8 +167,6 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl_node.protocol.status import TransportSnapshot as TransportSnapshot
     from kvctl_node.ring.partition_map import PartitionMap as PartitionMap
     from kvctl_node.ring.partitioner import PlacedKeys as PlacedKeys
-
-_install_aliases(__name__, _aliases.MODULES, _aliases.NAMES, _aliases.PACKAGES)
 
 _EXPORTS = {
     "kvctl.api": ("Cluster",),
@@ -324,8 +319,6 @@ if not TYPE_CHECKING:
 
 
 def __getattr__(name: str) -> Any:
-    if (path := f"{__name__}.{name}") in _aliases.PACKAGES:
-        return import_module(path)
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = globals()[name] = getattr(import_module(_MODULES[name]), name)

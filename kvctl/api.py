@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import replace
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
@@ -1021,14 +1020,3 @@ class Cluster:
     def _up_options(self) -> UpOptions:
         """Return the constructor's options for a new cluster, and none for an existing one."""
         return UpOptions() if self.directory.exists() else self._options
-
-    # ------------------------------------------------------------------ earlier releases
-
-    @property
-    def supervisor(self) -> Any:
-        """The interface of releases before 0.3.0, kept for compatibility."""
-        compat = import_module("kvctl._compat.supervisor")  # a layer on top of this class
-        return compat.Supervisor(self.home)
-
-    asking = admin_client
-    run_deferred = run_scheduled_action

@@ -70,7 +70,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--long",
         action="store_true",
-        help="run every test, including long searches, old releases, Cassandra and browsers",
+        help="run every test, including long searches, Cassandra and browsers",
     )
     parser.addoption(
         "--passed-file",

@@ -314,10 +314,6 @@ class BaseClient:
         request = ClientSetQuorum(0, int(r), int(w), mode)
         return request, list(dict.fromkeys(names or self._loop.router.connections))
 
-    # Names from earlier releases
-    begin_anew = reset_after_fork
-    number_next = set_next_request_id
-
 
 def watch_failovers(client: KeyValueClient, on_failover: Callable[[str, str], None]) -> None:
     """Set `Router.on_failover`. The clients of other engines never leave their data center."""

@@ -87,9 +87,6 @@ class MembershipChange:
         encoded = msgspec.json.encode(self.request(), order="deterministic")
         return f"{map_version}-{mmh3.hash(encoded, signed=False):08x}"
 
-    # Names from earlier releases
-    was_taken_back = was_rolled_back
-
 
 def bootstrap_request(
     config: ClusterConfig,

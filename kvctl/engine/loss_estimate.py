@@ -55,7 +55,3 @@ class DataLossEstimate(NamedTuple):
             f"{', '.join(self.running)} {verb} still running; without {option}, {whose} data "
             "would be streamed to other nodes before removal"
         )
-
-    def needless(self, option: str) -> str:
-        """Return `running_warning`; this is its name in earlier releases."""
-        return self.running_warning(option)

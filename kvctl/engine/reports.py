@@ -106,9 +106,6 @@ class ClusterStatus(StatusDocument, kw_only=True):
                 return node
         raise KeyError(name)
 
-    # Names from earlier releases
-    among = with_details
-
 
 def snapshots_of(status: ClusterStatus) -> dict[str, NodeSnapshot]:
     """Return the snapshots of the responding nodes, by name."""

@@ -36,15 +36,8 @@ REFERENCE_GROUPS = {
 }
 """The pages in `reference` that do not belong to a guide, by subject."""
 
-PAGE_ALIASES = {
-    "api": "python-reference",
-    "habits": "coming-from",
-    "members": "membership",
-    "speed": "performance",
-    "trouble": "troubleshooting",
-    "words": "glossary",
-}
-"""Other names that open a page, including its name in earlier releases."""
+PAGE_ALIASES = {"api": "python-reference"}
+"""Other names that open a page."""
 
 SECTION_ALIASES = {
     "autoscale": ("membership", "Autoscaling"),
@@ -61,19 +54,6 @@ SECTION_ALIASES = {
     "traces": ("monitoring", "Tracing"),
 }
 """Names that open one section of a page, with the page and the section's title."""
-
-RENAMED_SECTIONS = {
-    ("cassandra", "differences from the built-in store"): "What does not carry over",
-    ("cassandra", "migrating data"): "Moving to Cassandra",
-    ("cassandra", "monitoring"): "Dashboard",
-    ("dashboard", "copies of a key"): "Following a key",
-    ("index", "getting started"): FIRST_GROUP,
-    ("index", "integration"): "Applications",
-    ("index", "learning and teaching"): "Teaching",
-    ("index", "observability and testing"): "Testing",
-    ("monitoring", "metric reference"): "Metrics",
-}
-"""The current title of a section, by its page and its lowercase title in an earlier release."""
 
 _HEADER = re.compile(r"# .+\n\n(.+)\n")
 _EXIT_CODE = re.compile(r"(?:exit )?(?:code )?(\d+)")
@@ -166,7 +146,7 @@ def section_text(name: str) -> str | None:
         page, _ = SECTION_ALIASES[page]
     if page is None:
         return None
-    section = _whole_section(page, RENAMED_SECTIONS.get((page, title.lower()), title))
+    section = _whole_section(page, title)
     if section is None and page in ("python", "python-reference"):
         return _python_entry(title)
     return section

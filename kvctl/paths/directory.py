@@ -312,12 +312,6 @@ class ClusterDirectory:
         except OSError as error:
             raise HomeError(f"cannot delete {self.path}: {error.strerror}") from error
 
-    # Names from earlier releases
-    place = current_origin
-    is_of_earlier_layout = has_older_layout
-    mend_format = repair_format
-    refuse_foreign = reject_foreign
-
 
 def make_private_directory(path: Path) -> None:
     """Create a directory with mode 0700, and any missing parents. Raises `HomeError`."""

@@ -118,12 +118,7 @@ import those. Tests enforce this.
 
 from __future__ import annotations
 
-from kvctl_node._compat import aliases
-from kvctl_node._compat.finder import install_aliases
-
-install_aliases(__name__, aliases.MODULES, aliases.NAMES)
-
-VERSION = __version__ = "0.20.0"
+VERSION = __version__ = "0.21.0"
 
 
 def is_later(version: str) -> bool:

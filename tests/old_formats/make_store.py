@@ -2,10 +2,13 @@
 
 Usage: `KVCTL=.../kvctl python make_store.py VERSION.tar.xz`
 
-Run this script once per release, and add the release to `stores.py`. The store is a kvctl
-home directory with one four-node cluster. All nodes are killed during a network partition, leaving
-pending hints for the other side and one slow link. `expected.json` lists the plain values.
-Since 0.5.0, a store also has a key of every other type, and a backup from before the partition.
+Run this script after each release, and add the release to `stores.py`. Delete the previous store,
+unless that release changed what is on disk.
+
+The store is a kvctl home directory with one four-node cluster. All nodes are killed during a
+network partition, leaving pending hints for the other side and one slow link. `expected.json` lists
+the plain values. A store of format 8 also has a key of every other type, and a backup from before
+the partition.
 """
 
 from __future__ import annotations

@@ -38,7 +38,6 @@ FILE_LOADERS = (
 PURE_FOR_KVCTL = (
     "kvctl_node.VERSION",
     "kvctl_node.__version__",
-    "kvctl_node._compat",
     "kvctl_node.causality",
     "kvctl_node.config",
     "kvctl_node.core.admin.records",
@@ -98,7 +97,6 @@ EXTENSION_ENTRY_POINTS = {
     "kvctl.deferred",  # the processes of the autoscaler and the gateways
     "kvctl.demos.play",  # --lab
     "kvctl.engine.registry",  # the table of engines
-    "kvctl._compat.aliases",  # the import paths of earlier releases
 }
 """The only core modules that load an extension, each inside a function or by its name."""
 
@@ -213,7 +211,7 @@ def is_used_for_types_only(path: Path, module: str) -> bool:
 
 def core_sources() -> list[Path]:
     """Return the source files of the node's I/O-free core."""
-    outside = ("runtime", "storage", "_compat")
+    outside = ("runtime", "storage")
     return [
         path
         for path in sources("kvctl_node")

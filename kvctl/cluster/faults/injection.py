@@ -439,10 +439,6 @@ class Network:
     def _faults_path(self, name: str) -> Path:
         return self._directory.node(name) / FAULTS_FILE
 
-    # Names from earlier releases
-    cover = extend_faults
-    remembered = persisted_faults
-
 
 def _without_fault(run: ClusterRun, fault_id: str) -> ClusterRun:
     """Return the run state without the given fault, or without any fault if the ID is empty."""

@@ -345,11 +345,6 @@ class Members:
             declare_lost(cluster, names, by_force=change.by_force, timeout_s=timeout_s)
         self._cluster.notify(marked_lost_message(names))
 
-    # Names from earlier releases
-    carry_out = execute
-    leave_going = detach
-    see_through = wait_and_finalize
-
 
 def _report_stragglers(
     cluster: Deployment, responses: Responses, due_s: dict[str, float]

@@ -123,13 +123,6 @@ class AdminClient:
         responded = set(answers)
         return tuple(name for name in self.names if name not in responded)
 
-    # Names from earlier releases
-    ask_all = query_all
-    ask_one = query_one
-    told = broadcast
-    ask = query
-    silent = unresponsive
-
 
 def admin_request(command: AdminCommand[Arguments, Response], arguments: Arguments) -> ClientAdmin:
     """Return the message that invokes a command."""

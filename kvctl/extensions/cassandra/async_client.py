@@ -209,9 +209,6 @@ class AsyncCassandraClient(AsyncClient):
     async def set_quorum(self, *, r: int, w: int, mode: str, nodes: Sequence[str] = ()) -> NoReturn:
         raise _only_built_in("set_quorum", "pass `r` or `w` to each request")
 
-    begin_anew = reset_after_fork
-    number_next = set_next_request_id
-
 
 def _only_built_in(name: str, hint: str = "") -> UnsupportedError:
     return UnsupportedError(f"the Cassandra client does not support `{name}`", hint=hint)

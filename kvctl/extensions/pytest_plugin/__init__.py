@@ -20,6 +20,7 @@
 * `baseline`: the members, settings and gateways that a reset restores.
 * `fixture_uses`: detects which clusters a test obtains.
 * `options`: the command-line options and configuration settings.
+* `assert_rewriting`: keeps pytest from recompiling kvctl's modules.
 * `checks`: implements `kvctl_check`.
 * `environment`: implements `kvctl_env`.
 * `failure_report`: adds requests, gateway errors, faults and events to a failed test's report.
@@ -40,7 +41,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 import kvctl
-from kvctl.extensions.pytest_plugin import factories, options
+from kvctl.extensions.pytest_plugin import assert_rewriting, factories, options  # noqa: F401
 from kvctl.extensions.pytest_plugin.factories import CLUSTER_FIXTURES, RUNNING, SHARED
 from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters

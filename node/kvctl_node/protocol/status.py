@@ -10,48 +10,13 @@ fields must never be renamed or change type.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any, ClassVar
-
 import msgspec
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.protocol.request_counts import RequestCounts
 
 
-class DictAccessMixin:
-    """A mixin that adds dict-style access to a struct: `status["keys"]` is `status.keys`.
-
-    It supports programs written for release 0.1.0, in which a snapshot was a dictionary.
-    """
-
-    __slots__ = ()
-    __struct_fields__: ClassVar[tuple[str, ...]]
-
-    def __getitem__(self, name: str) -> Any:
-        if name not in self.__struct_fields__:
-            raise KeyError(name)
-        return getattr(self, name)
-
-    def __contains__(self, name: object) -> bool:
-        return name in self.__struct_fields__
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self.__struct_fields__)
-
-    def __len__(self) -> int:
-        return len(self.__struct_fields__)
-
-    def get(self, key: str, default: Any = None) -> Any:
-        """Return the value of field `key`, or `default` if no such field exists."""
-        return getattr(self, key) if key in self else default
-
-    def items(self) -> list[tuple[str, Any]]:
-        """Return the (name, value) pairs of all fields."""
-        return [(name, self[name]) for name in self]
-
-
-class StorageStats(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
+class StorageStats(msgspec.Struct, frozen=True, kw_only=True):
     """Storage engine statistics for status, metrics and the dashboard."""
 
     keys_estimate: int = 0
@@ -89,7 +54,7 @@ class StorageStats(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Time since a flush last ended a backlog that made the node reject writes, or None."""
 
 
-class QuorumSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
+class QuorumSnapshot(msgspec.Struct, frozen=True):
     """The node's default N, R, W and quorum mode."""
 
     n: int = 3
@@ -98,7 +63,7 @@ class QuorumSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
     mode: str = "sloppy"
 
 
-class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
+class PeerSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     """A node's view of its link to a peer."""
 
     reachable: bool = False
@@ -120,7 +85,7 @@ class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     the node's release does not relay it."""
 
 
-class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
+class MemberBelief(msgspec.Struct, frozen=True, kw_only=True):
     """A node's view of a member's liveness.
 
     For a member that has left, only `state` and `generation` are set.
@@ -150,7 +115,7 @@ class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Whether the member is reachable, and its `lag` in `PeerSnapshot` is `catching up`."""
 
 
-class TrafficSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
+class TrafficSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     """Peer or client traffic totals since the process started. Bytes exclude encryption."""
 
     frames_in: int = 0
@@ -165,7 +130,7 @@ class TrafficSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True
     """Number of incoming frames that were discarded, by reason."""
 
 
-class LinkSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
+class LinkSnapshot(msgspec.Struct, frozen=True):
     """The state of the connection to a peer."""
 
     connected: bool = False
@@ -174,7 +139,7 @@ class LinkSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
     sent_bytes: int = 0
 
 
-class TransportSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
+class TransportSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     """Statistics for a node's sockets and the injected faults that affect them.
 
     They omit hidden faults, and the messages that are dropped or delayed on those faults' links.
@@ -200,7 +165,7 @@ class TransportSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=Tr
     """Why the node offers no Unix socket, or an empty string if it offers one."""
 
 
-class StreamingStatus(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
+class StreamingStatus(msgspec.Struct, frozen=True, kw_only=True):
     """A node's progress in streaming token ranges from the other replicas."""
 
     kind: str = "rebuild"
@@ -226,7 +191,7 @@ class StreamingStatus(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True
     """Why streaming cannot continue, or "" if nothing prevents it."""
 
 
-class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
+class NodeSnapshot(msgspec.Struct, kw_only=True):
     """A node's complete status, as returned by `Client.status`."""
 
     # Mutable only so that each component can fill in its own fields.

@@ -39,11 +39,10 @@ import sys
 def test_only_the_plugin_itself_is_loaded():
     loaded = {{name for name in sys.modules if name.partition(".")[0] in {names!r}}}
     modules = ("", ".factories", ".fixture_uses", ".options", ".shared_clusters")
-    modules += (".simulation_report", ".simulation_setup")
+    modules += (".assert_rewriting", ".simulation_report", ".simulation_setup")
     plugin = {{"kvctl.extensions.pytest_plugin" + name for name in modules}}
     plugin |= {{"kvctl.extensions" + name for name in ("", ".simulate", ".simulate.notes")}}
-    import_aliases = {{name for name in loaded if "._compat" in name}}
-    assert loaded - import_aliases == {{"kvctl", "kvctl_node", *plugin}}
+    assert loaded == {{"kvctl", *plugin}}
 """
 USES_THE_FIXTURE = """
 import node

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 import kvctl
+from kvctl.cli.app import main
 from kvctl.cli.registry import COMMANDS
 from kvctl.manual.catalog import (
     GUIDE_GROUPS,
-    PAGE_ALIASES,
     definition_text,
     find_page,
     find_term,
@@ -111,9 +111,23 @@ def test_pages_are_shown_without_their_comments_and_pictures() -> None:
     assert [name for name in topics() if re.search(r"<!--|!\[", topic_text(name))] == []
 
 
-@pytest.mark.parametrize("name", ["api", "habits", "members", "speed", "trouble", "words"])
-def test_a_page_still_opens_under_its_earlier_name(name: str) -> None:
-    assert topic_text(name) == topic_text(PAGE_ALIASES[name])
+def test_a_page_opens_under_its_alias() -> None:
+    assert topic_text("api") == topic_text("python-reference")
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("Cluster.kill", "### Cluster.kill\n"),
+        ("python Cluster.kill", "### Cluster.kill\n"),
+        ("api Cluster.kill", "### Cluster.kill\n"),
+        ("metrics", "kvctl metrics --listen"),
+        ("metrics", "| `kvctl_keys` |"),
+    ],
+)
+def test_help_finds_python_names_and_both_parts_of_a_section(words, text, capfd) -> None:
+    assert main(["help", *words.split()]) == 0
+    assert text in capfd.readouterr().out
 
 
 @pytest.mark.parametrize(

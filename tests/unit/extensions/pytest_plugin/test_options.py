@@ -24,7 +24,7 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
     def load(file: str, text: str, *arguments: str) -> dict[str, object]:
         (tmp_path / file).write_text(text)
-        config = _prepareconfig(["-c", file, "-s", "-pkvctl.pytest_plugin", *arguments])
+        config = _prepareconfig(["-c", file, "-s", "-pkvctl.extensions.pytest_plugin", *arguments])
         try:
             options.load(config)
             return options.given(config, *options._OPTIONS)

@@ -3,6 +3,7 @@
 import pytest
 
 from kvctl.extensions.simulate.notes import collected_notes
+from tests.support.ports import free_ports
 
 
 @pytest.fixture(autouse=True)
@@ -10,3 +11,9 @@ def unlisted_notes():
     """Keep the notes that these tests provoke out of pytest's summary."""
     with collected_notes():
         yield
+
+
+@pytest.fixture
+def port():
+    """A loopback port on which nothing listens."""
+    return free_ports(1)[0]

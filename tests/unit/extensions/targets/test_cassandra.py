@@ -172,9 +172,9 @@ def test_a_closed_connection_does_not_reconnect(monkeypatch: pytest.MonkeyPatch)
 def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
     program = (
         "import sys; sys.modules['asyncore'] = sys.modules['cassandra.io.libevwrapper'] = None\n"
-        "from kvctl.extensions.targets.registry import target_at\n"
+        "from kvctl.extensions.targets.registry import open_target\n"
         "from kvctl_node.errors import InvalidRequestError\n"
-        "try: target_at('cassandra://unused.invalid')\n"
+        "try: open_target('cassandra://unused.invalid')\n"
         "except InvalidRequestError as error: print(error.hint)"
     )
     result = subprocess.run(

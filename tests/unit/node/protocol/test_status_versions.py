@@ -42,14 +42,3 @@ def test_missing_and_unknown_fields_are_tolerated() -> None:
 def test_malformed_snapshot_error_names_the_path(said: Any) -> None:
     with pytest.raises(MalformedFrameError, match=r"Expected .*\$"):
         decode_snapshot(said)
-
-
-def test_snapshot_supports_dict_access() -> None:
-    snapshot = decode_snapshot({"keys": 7, "storage": {"sstables": 2}})
-    assert snapshot["keys"] == snapshot.keys == dict(snapshot.items())["keys"] == 7
-    assert snapshot["storage"].get("sstables") == 2
-    assert ("hints" in snapshot, "moons" in snapshot, snapshot.get("moons", 3)) == (True, False, 3)
-    assert [*snapshot] == [name for name, _ in snapshot.items()]
-    assert len(snapshot) == len(NodeSnapshot.__struct_fields__)
-    with pytest.raises(KeyError, match="moons"):
-        snapshot["moons"]

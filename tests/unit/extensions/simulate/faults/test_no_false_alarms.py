@@ -1,4 +1,4 @@
-"""Correct tests written against 0.7.0, which depend on when functions start and how they pause."""
+"""Tests that correct programs pass, whenever their functions start and pause."""
 
 import time
 
@@ -7,6 +7,7 @@ import redis
 
 import kvctl
 
+pytest.importorskip("fakeredis")
 pytestmark = pytest.mark.long
 
 WRITES = {

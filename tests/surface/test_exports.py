@@ -14,12 +14,15 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from tests.compat.public_surface import _attributes, _functions, _is_ours, _own_classes, _type_names
+from tests.surface.public_surface import (
+    _attributes,
+    _functions,
+    _is_ours,
+    _own_classes,
+    _type_names,
+)
 
 pytestmark = pytest.mark.slow
-
-DEPRECATED = {"supervisor"}
-"""Members that exist only for compatibility, so their types are not exported."""
 
 
 @cache
@@ -46,7 +49,7 @@ def mentioned_types(value) -> Iterator[type]:
         for base in _own_classes(value):
             fields = inspect.get_annotations(base)
             annotations += [(base, fields[name]) for name in public & fields.keys()]
-        functions = [member for name, member in _functions(value).items() if name not in DEPRECATED]
+        functions = list(_functions(value).values())
     for function in functions:
         annotations += [(function, text) for text in inspect.get_annotations(function).values()]
     for holder, annotation in annotations:

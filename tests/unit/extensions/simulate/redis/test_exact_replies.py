@@ -1,4 +1,4 @@
-"""Simulated tests written against 0.7.0 that depend on the exact replies of the Redis server."""
+"""Tests that the simulated Redis server replies exactly as Redis does."""
 
 import time
 
@@ -7,6 +7,7 @@ import redis
 
 import kvctl
 
+pytest.importorskip("fakeredis")
 pytestmark = pytest.mark.slow
 
 

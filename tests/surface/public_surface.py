@@ -1,8 +1,8 @@
 """Describe kvctl's public surface as lines of text, one per thing that a program can rely on.
 
-`public_surface.txt` is the recorded surface. After adding a command, option, field or name, run
-`python -m tests.compat.public_surface` to record it. That only ever adds lines: removing one is a
-breaking change, and has to be done by hand.
+`public_surface.txt` is the recorded surface. After a deliberate change, run
+`python -m tests.surface.public_surface` to regenerate it. A line that disappears is a breaking
+change, and needs an upgrade step in the changelog.
 """
 
 from __future__ import annotations
@@ -11,8 +11,7 @@ import importlib
 import inspect
 import pkgutil
 import re
-import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
 
@@ -37,10 +36,10 @@ from kvctl_node.protocol.events import EVENT_KINDS
 SNAPSHOT = Path(__file__).with_suffix(".txt")
 PUBLIC_MODULES = (
     "kvctl",
-    "kvctl.check",
+    "kvctl.extensions.check",
     "kvctl.client",
     "kvctl.errors",
-    "kvctl.pytest_plugin.factories",
+    "kvctl.extensions.pytest_plugin.factories",
     "kvctl_node.config",
     "kvctl_node.errors",
 )
@@ -53,8 +52,7 @@ def recorded_surface() -> set[str]:
 
 
 def current_surface() -> set[str]:
-    recorded_paths = {line.split()[1] for line in recorded_surface() if line.startswith("import ")}
-    return {*_commands(), *_names(), *_json_fields(), *_fixtures(), *_python_api(recorded_paths)}
+    return {*_commands(), *_names(), *_json_fields(), *_fixtures(), *_python_api()}
 
 
 def _commands() -> Iterator[str]:
@@ -129,33 +127,11 @@ def _fixtures() -> Iterator[str]:
     yield from (f"pytest-ini {call.args[0]}" for call in parser.addini.mock_calls)
 
 
-def _python_api(recorded_paths: Iterable[str]) -> Iterator[str]:
-    """Describe the exported names and every type that their signatures mention.
-
-    An object that has moved is described under its recorded path, provided that it can still be
-    imported from there.
-    """
-    objects = {}
-    for path in (*recorded_paths, *_exported_paths()):
-        try:
-            objects[path] = pkgutil.resolve_name(path)
-        except (ImportError, AttributeError):
-            continue  # its lines are missing from the result, which the test reports
-    pending = [value for value in objects.values() if _is_ours(value)]
-    seen = set(pending)
-    while pending:
-        for cls in set(_mentioned_types(pending.pop())) - seen:
-            objects[f"{cls.__module__}:{cls.__name__}"] = cls
-            seen.add(cls)
-            pending.append(cls)
-    described = set()
-    for path in sorted(objects, key=lambda path: (path not in recorded_paths, len(path), path)):
+def _python_api() -> Iterator[str]:
+    for path in _exported_paths():
         yield f"import {path}"
-        if _is_ours(value := objects[path]):
-            name = path.partition(":")[2]
-            if (name, value) not in described:
-                described.add((name, value))
-                yield from _describe(name, value)
+        if _is_ours(value := pkgutil.resolve_name(path)):
+            yield from _describe(path.partition(":")[2], value)
 
 
 def _exported_paths() -> Iterator[str]:
@@ -205,16 +181,6 @@ def _type_names(annotation) -> list[str]:
     return re.findall(r"[A-Z]\w+", str(getattr(annotation, "__forward_arg__", annotation)))
 
 
-def _mentioned_types(value) -> Iterator[type]:
-    is_class = inspect.isclass(value)
-    for holder in (*_own_classes(value), *_functions(value).values()) if is_class else (value,):
-        namespace = vars(sys.modules[holder.__module__])
-        for name, annotation in inspect.get_annotations(holder).items():
-            for word in _type_names(annotation) if name[0] != "_" else ():
-                if _is_ours(namespace.get(word)):
-                    yield namespace[word]
-
-
 def _describe(name: str, value) -> Iterator[str]:
     if not inspect.isclass(value):
         yield from _signature(name, value)
@@ -240,5 +206,5 @@ def _signature(name: str, function) -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    lines = sorted(recorded_surface() | current_surface())
+    lines = sorted(current_surface())
     SNAPSHOT.write_text("".join(f"{line}\n" for line in lines), encoding="utf-8")

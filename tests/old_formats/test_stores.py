@@ -1,6 +1,5 @@
-"""Tests that real nodes serve the data that each release stored."""
+"""Tests that real nodes serve the data that earlier releases stored."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -9,19 +8,8 @@ import kvctl
 from tests.old_formats.make_store import EXPIRES_MS
 from tests.old_formats.stores import RELEASE_FORMATS, expected_values, unpack_release
 
-HERE = Path(__file__).parent
 
-
-def test_every_earlier_release_has_a_store_and_programs() -> None:
-    changelog = (HERE.parents[1] / ".github/CHANGELOG.md").read_text(encoding="utf-8")
-    _, *earlier = re.findall(r"^## (\d[\d.]+)", changelog, re.MULTILINE)
-    assert earlier
-    for release in earlier:
-        assert release in RELEASE_FORMATS
-        assert (HERE / f"releases/test_{release.replace('.', '_')}.py").exists()
-
-
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.parametrize("release", RELEASE_FORMATS)
 def test_store_keeps_its_data_settings_and_faults(release: str, tmp_path: Path) -> None:
     home = unpack_release(release, tmp_path)

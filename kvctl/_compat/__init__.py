@@ -1,1 +1,0 @@
-"""Backward compatibility: old module paths and names, and the deprecated `Supervisor`."""

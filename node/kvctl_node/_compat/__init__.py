@@ -1,1 +1,0 @@
-"""Backward compatibility: the import hook and the node's old module paths and names."""
