@@ -249,6 +249,11 @@ class Dashboard:
         await self.pilot.press(*keys)
         await self.settle()
 
+    async def resize(self, width: int, height: int) -> None:
+        """Resize the terminal, and wait for the new layout, which Textual delays with a timer."""
+        await self.pilot.resize_terminal(width, height)
+        await self.until(lambda: self.app._resize_event is None, "the new size")
+
     async def click(self, text: str, **options: int) -> None:
         """Click the middle of the lowest occurrence of `text` on the screen, and repaint."""
         found = [(y, line) for y, line in enumerate(self.lines) if text in line]

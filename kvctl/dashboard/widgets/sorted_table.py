@@ -142,6 +142,8 @@ class TailTable(FixedTable):
     """
 
     follows = True
+    _is_scrolled = False
+    """Whether the user has scrolled since the cursor last moved, which a resize must not undo."""
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
         """Display `rows`, and scroll to the last one if the table is following.
@@ -161,9 +163,18 @@ class TailTable(FixedTable):
         if self.follows and self.rows and not is_at_end:
             self.move_to(self.rows[-1].key)
 
+    def move_to(self, key: str) -> None:
+        """Select the row with `key` and scroll to it, even if the user has scrolled elsewhere."""
+        self._is_scrolled = False
+        super().move_to(key)
+
+    def _scroll_to_cursor(self) -> None:
+        if not self._is_scrolled:
+            super()._scroll_to_cursor()
+
     def on_mouse_scroll_up(self) -> None:
         """Stop following while the user scrolls. The base class's handler runs after this one."""
-        self.follows = False
+        self.follows, self._is_scrolled = False, True
         self.call_after_refresh(self._update_follows)
 
     on_mouse_scroll_down = on_scroll_up = on_scroll_down = on_scroll_to = on_mouse_scroll_up

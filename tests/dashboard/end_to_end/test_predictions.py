@@ -219,7 +219,7 @@ class Experiment:
             for op, strip, stem in (("get", gets, prefix), ("put", puts, prefix + letter)):
                 ranges = [ring.partition_of(f"{stem}{number}".encode()) for number in range(20)]
                 assert strip.count("✗") == sum(map(self.failing(op, side).__contains__, ranges))
-        await self.dashboard.pilot.resize_terminal(80, 24)
+        await self.dashboard.resize(80, 24)
         self.app.status.show("partitioned the network", "", "press U to undo", ["partition"] * 5)
         await self.dashboard.until(
             lambda: len(re.findall(r"(?m)^n\d [AB] ", self.dashboard.text)) == 5

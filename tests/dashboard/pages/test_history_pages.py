@@ -96,14 +96,15 @@ def test_table_follows_the_newest_row_unless_scrolled_back(page: str) -> None:
         await dashboard.look_up()
         table = dashboard.app.page.query_one(TailTable)
         assert table.scroll_y == table.max_scroll_y > 0
-        await dashboard.pilot.resize_terminal(100, 16)
-        await dashboard.settle()
+        await dashboard.resize(100, 16)
         assert table.scroll_y == table.max_scroll_y
         await dashboard.pilot._post_mouse_events([MouseScrollUp], table, times=3)
         await dashboard.settle()
         scrolled_to = table.scroll_y
         await append_rows(60, 70)
         assert table.scroll_y == scrolled_to < table.max_scroll_y
+        await dashboard.resize(100, 18)
+        assert table.scroll_y == scrolled_to, "a resize keeps the user's place"
         await dashboard.pilot._post_mouse_events([MouseScrollDown], table, times=30)
         await dashboard.settle()
         await append_rows(70, 80)

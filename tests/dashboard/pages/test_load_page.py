@@ -66,7 +66,7 @@ def test_a_demo_on_a_small_screen_gives_the_entire_page_to_the_chart() -> None:
         await dashboard.until(
             lambda: "kill n2" in dashboard.text and "each node" not in dashboard.text
         )
-        await dashboard.pilot.resize_terminal(120, 50)
+        await dashboard.resize(120, 50)
         await dashboard.until(lambda: "REJECTED" in dashboard.text)
 
     run_dashboard(scenario, *load.observations, size=(80, 24), narration=narration)

@@ -47,7 +47,7 @@ def test_thirty_nodes_fit_every_screen_size() -> None:
         assert "n28 " in dashboard.text, "the cursor stays visible"
         await dashboard.press("escape")
         for size in ((80, 24), (40, 10)):
-            await dashboard.pilot.resize_terminal(*size)
+            await dashboard.resize(*size)
             await dashboard.press("home", "end")
             assert any(line.startswith("u=n30 ") for line in dashboard.lines)
             if size[1] > 10:
@@ -60,8 +60,7 @@ def test_thirty_nodes_fit_every_screen_size() -> None:
 def test_ring_labels_all_twelve_nodes_at_every_screen_size() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for size in ((120, 35), (200, 60), (80, 24)):
-            await dashboard.pilot.resize_terminal(*size)
-            await dashboard.settle()
+            await dashboard.resize(*size)
             pane = dashboard.app.query_one(RingPane)
             drawn = "".join(pane.render_line(y).text for y in range(pane.size.height))
             assert set(re.findall(r"n\d+", drawn)) == set(THIRTY[:12])
@@ -106,7 +105,7 @@ def test_dialogs_are_usable_on_a_ten_line_screen() -> None:
 def test_the_selected_node_stays_visible_when_the_terminal_shrinks() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("end")
-        await dashboard.pilot.resize_terminal(80, 24)
+        await dashboard.resize(80, 24)
         await dashboard.until(lambda: any(line.startswith("■ n12 ") for line in dashboard.lines))
 
     run_dashboard(scenario, *cluster_observations(THIRTY[:12]))

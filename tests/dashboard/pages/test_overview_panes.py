@@ -21,8 +21,7 @@ def expandable(dashboard: Dashboard) -> set[str]:
 
 
 async def resize(dashboard: Dashboard, width: int, height: int) -> None:
-    await dashboard.pilot.resize_terminal(width, height)
-    await dashboard.settle()
+    await dashboard.resize(width, height)
     await dashboard.settle()  # The tables are built for the widths of the previous layout.
 
 

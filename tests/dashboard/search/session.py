@@ -110,7 +110,7 @@ class User:
         await self._mouse(events.MouseScrollDown if by > 0 else events.MouseScrollUp, x, y)
 
     async def resize(self, width: int, height: int) -> None:
-        await self._dashboard.pilot.resize_terminal(width, height)
+        await self._dashboard.resize(width, height)
         while self._app._resize_event is not None:  # Textual passes it on after a delay.
             await asyncio.sleep(0.005)
 
