@@ -48,11 +48,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.client.scans import ScanGaps as ScanGaps
     from kvctl.client.topology import ClusterMap as ClusterMap
     from kvctl.cluster.faults.affected_nodes import AffectedNodes as AffectedNodes
-    from kvctl.cluster.faults.injection import Network as Network
     from kvctl.cluster.home import Home as Home
-    from kvctl.cluster.membership.manager import Members as Members
-    from kvctl.cluster.monitoring.admin_client import AdminClient as AdminClient
-    from kvctl.cluster.repair import Replicas as Replicas
     from kvctl.cluster.state.autoscale import AutoscaleDocument as AutoscaleDocument
     from kvctl.engine.caller import Caller as Caller
     from kvctl.engine.change_request import MembershipChange as MembershipChange
@@ -97,9 +93,6 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.extensions.simulate.search.simulation import Simulation as Simulation
     from kvctl.gateway.http_settings import HttpGatewaySettings as HttpGatewaySettings
     from kvctl.gateway.settings import GatewaySettings as GatewaySettings
-    from kvctl.paths import ClusterDirectory as ClusterDirectory
-    from kvctl.paths import MadeAt as MadeAt
-    from kvctl.schemas.base import Document as Document
     from kvctl.schemas.cluster import AvailabilityDocument as AvailabilityDocument
     from kvctl.schemas.cluster import BlockedBy as BlockedBy
     from kvctl.schemas.cluster import ChangesDocument as ChangesDocument
@@ -146,13 +139,8 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl_node.errors import UnavailableError as UnavailableError
     from kvctl_node.errors import WrongContextError as WrongContextError
     from kvctl_node.errors import WrongTypeError as WrongTypeError
-    from kvctl_node.protocol.admin_messages import AdminCommand as AdminCommand
-    from kvctl_node.protocol.admin_messages import ChangeRequest as ChangeRequest
     from kvctl_node.protocol.admin_messages import ComparisonRow as ComparisonRow
     from kvctl_node.protocol.admin_messages import HintQueueRow as HintQueueRow
-    from kvctl_node.protocol.admin_messages import NewMember as NewMember
-    from kvctl_node.protocol.admin_messages import NoArguments as NoArguments
-    from kvctl_node.protocol.admin_messages import PlanAnswer as PlanAnswer
     from kvctl_node.protocol.admin_messages import ShareChange as ShareChange
     from kvctl_node.protocol.link_fault import LinkFault as LinkFault
     from kvctl_node.protocol.request_counts import RequestCounts as RequestCounts
@@ -166,7 +154,6 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl_node.protocol.status import TrafficSnapshot as TrafficSnapshot
     from kvctl_node.protocol.status import TransportSnapshot as TransportSnapshot
     from kvctl_node.ring.partition_map import PartitionMap as PartitionMap
-    from kvctl_node.ring.partitioner import PlacedKeys as PlacedKeys
 
 _EXPORTS = {
     "kvctl.api": ("Cluster",),
@@ -192,11 +179,7 @@ _EXPORTS = {
     "kvctl.client.scans": ("ScanGaps",),
     "kvctl.client.topology": ("ClusterMap",),
     "kvctl.cluster.faults.affected_nodes": ("AffectedNodes",),
-    "kvctl.cluster.faults.injection": ("Network",),
     "kvctl.cluster.home": ("Home",),
-    "kvctl.cluster.membership.manager": ("Members",),
-    "kvctl.cluster.monitoring.admin_client": ("AdminClient",),
-    "kvctl.cluster.repair": ("Replicas",),
     "kvctl.cluster.state.autoscale": ("AutoscaleDocument",),
     "kvctl.engine.caller": ("Caller",),
     "kvctl.engine.change_request": ("MembershipChange",),
@@ -231,10 +214,8 @@ _EXPORTS = {
     ),
     "kvctl.gateway.http_settings": ("HttpGatewaySettings",),
     "kvctl.gateway.settings": ("GatewaySettings",),
-    "kvctl.paths": ("ClusterDirectory", "MadeAt"),
     "kvctl.extensions.simulate.search.decorator": ("simulate",),
     "kvctl.extensions.simulate.search.simulation": ("RunOutcome", "Simulation"),
-    "kvctl.schemas.base": ("Document",),
     "kvctl.schemas.cluster": (
         "BlockedBy",
         "AvailabilityDocument",
@@ -283,16 +264,7 @@ _EXPORTS = {
         "WrongContextError",
         "WrongTypeError",
     ),
-    "kvctl_node.protocol.admin_messages": (
-        "AdminCommand",
-        "ChangeRequest",
-        "ComparisonRow",
-        "HintQueueRow",
-        "NewMember",
-        "NoArguments",
-        "PlanAnswer",
-        "ShareChange",
-    ),
+    "kvctl_node.protocol.admin_messages": ("ComparisonRow", "HintQueueRow", "ShareChange"),
     "kvctl_node.protocol.link_fault": ("LinkFault",),
     "kvctl_node.protocol.request_counts": ("RequestCounts",),
     "kvctl_node.protocol.status": (
@@ -307,7 +279,6 @@ _EXPORTS = {
         "TransportSnapshot",
     ),
     "kvctl_node.ring.partition_map": ("PartitionMap",),
-    "kvctl_node.ring.partitioner": ("PlacedKeys",),
 }
 """The public names, by the module that defines them."""
 

@@ -32,6 +32,7 @@ from kvctl.extensions.lab.steps.grammar import STEPS
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import EVENT_KINDS
+from tests.unit.manual.api_reference import documented_members
 
 SNAPSHOT = Path(__file__).with_suffix(".txt")
 PUBLIC_MODULES = (
@@ -43,8 +44,6 @@ PUBLIC_MODULES = (
     "kvctl_node.config",
     "kvctl_node.errors",
 )
-PENDING_ATTRIBUTES = ("done", "error", "key", "result", "wait")
-"""The public part of a pending request; the rest is the request loop's own state."""
 
 
 def recorded_surface() -> set[str]:
@@ -154,11 +153,7 @@ def _own_classes(cls) -> list[type]:
 
 
 def _attributes(cls) -> list[str]:
-    if cls.__name__.startswith("Pending"):
-        return list(PENDING_ATTRIBUTES)
-    bases = _own_classes(cls)
-    names = {name for base in bases for name in (*vars(base), *inspect.get_annotations(base))}
-    return sorted(name for name in names if name[0] != "_")
+    return sorted(member.name for member in documented_members(cls))
 
 
 def _functions(cls) -> dict:

@@ -1,4 +1,4 @@
-"""Tests that `kvctl` exports every type in its public signatures and loads each one lazily."""
+"""Tests that `kvctl` exports the types of its documented members and loads each one lazily."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def namespace(module_name: str) -> dict[str, object]:
 
 
 def mentioned_types(value) -> Iterator[type]:
-    """Yield kvctl's types in the annotations of a function, or of a class's public members."""
+    """Yield kvctl's types in the annotations of a function, or of a class's documented members."""
     annotations = []
     functions = [value]
     if inspect.isclass(value):
@@ -59,7 +59,7 @@ def mentioned_types(value) -> Iterator[type]:
                 yield found
 
 
-def test_every_type_in_a_public_signature_is_exported() -> None:
+def test_every_type_of_a_documented_member_is_exported() -> None:
     exported = [value for name in kvctl.__all__ if _is_ours(value := getattr(kvctl, name))]
     assert kvctl.Verdict in mentioned_types(kvctl.Cluster)  # imported only for type checkers
     missing = {

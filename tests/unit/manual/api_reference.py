@@ -27,17 +27,15 @@ from tests.unit.manual.docstrings import (
 
 PUBLIC_MODULES = ("kvctl", "kvctl.client", "kvctl.extensions.check")
 _CLIENT_INTERNALS = (
-    "begin_anew check_replicas number_next remember remembered reset_after_fork "
-    "set_next_request_id usual_in_flight"
+    "check_replicas remember remembered reset_after_fork set_next_request_id usual_in_flight"
 )
 INTERNAL_MEMBERS = {
-    "Cluster": "admin_client asking directory members network replicas run_deferred "
-    "run_scheduled_action stopping supervisor",
+    "Cluster": "admin_client directory members network replicas run_scheduled_action stopping",
     "Client": _CLIENT_INTERNALS,
     "AsyncClient": _CLIENT_INTERNALS,
     "Batch": "check check_siblings room turn",
 }
-"""Members without a leading underscore that exist for kvctl's own use or for compatibility."""
+"""Members without a leading underscore that exist for kvctl's own use."""
 PUBLIC_MEMBERS = {"Pending": "done error key result wait"}
 """Classes whose members, and those of their subclasses, are internal unless listed here."""
 LEADING_NAMES = (
@@ -151,6 +149,12 @@ def _members(cls: type, *, inherited_from: Collection[type] = ()) -> list[Member
     for base in cls.__mro__:
         public &= set(PUBLIC_MEMBERS.get(base.__name__, "").split()) or public
     return [member for name, member in found.items() if name in public]
+
+
+def documented_members(cls: type) -> list[Member]:
+    """Return the attributes and methods of `cls` that the page describes."""
+    attributes = [member for member in _members(cls) if not member.function]
+    return attributes + _methods(cls) if cls.__name__ in MAIN_NAMES else attributes
 
 
 def _methods(cls: type) -> list[Member]:
@@ -328,8 +332,7 @@ def _type(path: str, cls: type, public: Collection, elsewhere: Mapping[type, str
     """Describe a type in one paragraph, followed by the attributes that it does not inherit."""
     first, *paragraphs = parse(cls.__doc__).paragraphs
     sentences = [f"**{path}**: {first}"]
-    parents = [base for base in cls.__bases__ if base in public or base in elsewhere]
-    if parents := [base for base in parents if base is not kvctl.Document]:
+    if parents := [base for base in cls.__bases__ if base in public or base in elsewhere]:
         described = (
             f"`{base.__name__}`" if base in public else f"the fields in {elsewhere[base]}"
             for base in parents
