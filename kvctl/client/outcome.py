@@ -33,7 +33,6 @@ from kvctl_node.protocol.client_messages import (
     Failed,
     FailureCause,
     RepairMode,
-    cause_of,
 )
 
 _HINT_INDETERMINATE = "read the key to check whether the write was applied; it is safe to retry"
@@ -63,7 +62,7 @@ def is_retryable(failed: Failed) -> bool:
 def failure_error(failed: Failed, hint: str) -> StoreError:
     """Return the exception for a node's failure reply."""
     error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(failed.message, hint=hint)
-    error._cause = cause_of(failed)
+    error._cause = failed.cause
     if isinstance(error, ConditionFailedError):
         current = GetResult(b"", failed.current, cluster_id="", is_linearizable=True)
         error.value, error.revision = current.value, current.revision

@@ -294,7 +294,7 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--nonce", required=True, help="unique ID of this process")
     parser.add_argument("--cluster-id", default="", help="expected cluster ID")
     for name in ("--version", "--protocol"):
-        parser.add_argument(name, help="version used by the launcher; read by later releases")
+        parser.add_argument(name, help="ignored; identifies the release on the command line")
     parser.add_argument("--known-generation", type=int, default=0)
     parser.add_argument("--known-actor-epoch", type=int, default=0)
     return parser.parse_args(arguments)

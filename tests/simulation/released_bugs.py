@@ -224,7 +224,9 @@ def former_replica_clears_records(patch: pytest.MonkeyPatch) -> None:
     def repeat_standing(self: Witness, sender: str, query: Any, now: Any) -> None:
         respond(self, sender, query, now)
         *_, reply = sent = self.outbox.to_peers.get(sender, [None])
-        if type(reply) is WitnessReply and reply.is_all_current:
+        owned = set(self.ring.map.partitions_of(self.ring.name))
+        is_serving = self.replica.authority.refusal is None
+        if type(reply) is WitnessReply and is_serving and owned.issubset(reply.current):
             had_before = vars(self.replica).setdefault("once_current", set())
             had_before.update(reply.current)
             obsolete = reply.obsolete or (False,) * len(query.records)

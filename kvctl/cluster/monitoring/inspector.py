@@ -24,7 +24,7 @@ from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, UnavailableError
 from kvctl_node.protocol.admin_messages import AdminCommand
-from kvctl_node.protocol.client_messages import AdminDone, Failed, FailureCause, cause_of
+from kvctl_node.protocol.client_messages import AdminDone, Failed, FailureCause
 from kvctl_node.protocol.inspect_messages import (
     INSPECT_KEY,
     INSPECT_RECORDS,
@@ -170,7 +170,7 @@ class Inspector:
         for node, reply in replies.items():
             if isinstance(reply, AdminDone):
                 answers[node] = command.read_answer(reply.result)
-            elif isinstance(reply, Failed) and cause_of(reply) != FailureCause.UNKNOWN_COMMAND:
+            elif isinstance(reply, Failed) and reply.cause != FailureCause.UNKNOWN_COMMAND:
                 raise rejection_error(node, reply)
         return _Responses(answers, {node: states[node] for node in nodes if replies[node] is None})
 

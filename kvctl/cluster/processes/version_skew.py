@@ -18,7 +18,7 @@ from kvctl.paths.process_info import process_arguments
 from kvctl.processes.discovery import NODE_MODULE, ProcessIdentity, module_options
 from kvctl.text import node_names
 from kvctl_node import VERSION
-from kvctl_node.protocol.codec import PROTOCOL_VERSION
+from kvctl_node.protocol.codec import PEER_PROTOCOL_VERSION
 
 
 class Release(NamedTuple):
@@ -26,7 +26,7 @@ class Release(NamedTuple):
 
     version: str
     protocol: str
-    """The version of the protocol between nodes, and between nodes and clients."""
+    """The version of the protocol between nodes."""
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -34,7 +34,7 @@ class Release(NamedTuple):
         return "--version", self.version, "--protocol", self.protocol
 
 
-CURRENT_RELEASE = Release(VERSION, str(PROTOCOL_VERSION))
+CURRENT_RELEASE = Release(VERSION, str(PEER_PROTOCOL_VERSION))
 _RELEASE_0_1, _RELEASE_0_2 = Release("0.1.0", "4"), Release("0.2.0", "5")
 """The releases that have no `--version` argument. Only 0.2.0 has `--cluster-id`."""
 

@@ -88,14 +88,6 @@ def count_plain_siblings(backup: BackupObject) -> int:
     return len(backup.siblings) - len(types) + types.count(ValueType.VALUE)
 
 
-def has_data_types(content: bytes | None) -> bool:
-    """Return whether an encoded `BackupObject` is well-formed and holds a counter or a set."""
-    try:
-        return any(_decoder.decode(content or b"").types)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        return False  # `restore_object` reports the error.
-
-
 def restore_tag(request: tuple[int, int]) -> str:
     """Return the suffix of the actors that a restore request with this ID creates."""
     client, sequence = request

@@ -115,8 +115,8 @@ class ExpiringBasis(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=
     """A basis combined with an expiry, stored as the last field of a version that expires.
 
     Versions that do not expire store a plain integer basis there, and so keep their format 6
-    encoding and digest. Releases up to 0.3.0 expect that integer and reject an expiring object. Had
-    the expiry been an extra field, they would ignore it and keep the value forever.
+    encoding and digest. A format 6 reader expects that integer and rejects an expiring object. It
+    would ignore an extra field, and keep the value forever.
     """
 
     basis: int
@@ -139,7 +139,7 @@ class ValueType(IntEnum):
 class TypedTail(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
     """The last field of a counter's or set's version (see `crdt`), which wraps the usual one.
 
-    Releases up to 0.4.0 reject such an object, instead of mistaking a subtotal for the value.
+    A format 7 reader rejects such an object, instead of mistaking a subtotal for the value.
     """
 
     kind: ValueType

@@ -17,8 +17,7 @@ response. A client therefore names a range at which it expects the page to be fu
 * A member that stops there reports that position, never the end of the ring, just as if it had
   reached its limit. Each response is still complete up to the position that it reports.
 * The coordinator only forwards the hint. It still queries every member, and derives the horizon and
-  the quorums from the responses alone. A member may therefore ignore the hint, as those up to
-  release 0.10.0 do. They also read at most 512 records, which only brings the horizon closer.
+  the quorums from the responses alone. A member may therefore ignore the hint.
 * A member ignores a hint that is not beyond the page's first range, so every page makes progress.
 
 **Digest reads.** If the client allows it, one replica sends each range and the others send only its

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from kvctl_node.causality.backup_restore import has_data_types, restored_bytes_max
+from kvctl_node.causality.backup_restore import restored_bytes_max
 from kvctl_node.causality.crdt import INTEGER_MAX, INTEGER_MIN
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.config import QuorumMode
@@ -16,7 +16,6 @@ from kvctl_node.config.fixed_settings import KEY_SIZE_HINT, VALUE_SIZE_HINT
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.errors import LINEARIZABLE_HINT, NOT_LINEARIZABLE, FailureKind
-from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import (
     ClientConditionalPut,
@@ -37,14 +36,7 @@ AnyRequest = ClientPut | ClientGet | ClientScan
 class RequestValidator:
     """The checks for overload, size limits, clock skew and quorum options."""
 
-    def __init__(
-        self,
-        here: CoordinatingNode,
-        in_flight: RequestsInFlight,
-        expiry: FeatureGate,
-        data_types: FeatureGate,
-    ) -> None:
-        self._expiry, self._data_types = expiry, data_types
+    def __init__(self, here: CoordinatingNode, in_flight: RequestsInFlight) -> None:
         self._here = here
         self._linearizable = here.ring.linearizable
         self._in_flight = in_flight
@@ -68,9 +60,7 @@ class RequestValidator:
                 return _too_large(request, "value", len(request.value), bytes_max)
             if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:
                 return _client_clock_ahead(request, now)
-            if (is_record or type(request) is not ClientPut) and (
-                failed := self._check_extensions(request)
-            ):
+            if type(request) is not ClientPut and (failed := self._check_extensions(request)):
                 return failed
         else:
             letter, requested = "R", request.r
@@ -133,8 +123,6 @@ class RequestValidator:
         """Check the condition, the data type and the expiry of a put that may have them."""
         if isinstance(request, ClientUpdate) and (failed := self._check_update(request)):
             return failed
-        if not self._data_types.is_open and _is_typed(request):
-            return _not_enabled(request, "counters and sets are", self._data_types)
         if isinstance(request, ClientConditionalPut):
             if not request.key.startswith(self._linearizable):
                 return Failed(request.id, FailureKind.INVALID, NOT_LINEARIZABLE, LINEARIZABLE_HINT)
@@ -149,7 +137,7 @@ class RequestValidator:
                 request,
                 f"the expiry must be between 1 and {EXPIRES_MS_MAX}, not {request.expires_ms}",
             )
-        return None if self._expiry.is_open else _not_enabled(request, "expiry is", self._expiry)
+        return None
 
     def _check_update(self, request: ClientUpdate) -> Failed | None:
         if request.kind != PutKind.UPDATE or request.value != b"":
@@ -160,23 +148,6 @@ class RequestValidator:
         if request.operation not in (UpdateOperation.ADD, UpdateOperation.REMOVE):
             return _invalid(request, f"unknown update operation {request.operation}")
         return None if request.elements else _invalid(request, "no elements were given")
-
-
-def _is_typed(request: ClientPut) -> bool:
-    """Return whether a request updates or restores a counter or a set."""
-    if isinstance(request, ClientUpdate):
-        return True
-    return request.kind == _RESTORE and has_data_types(request.value)
-
-
-def _not_enabled(request: ClientPut, subject: str, gate: FeatureGate) -> Failed:
-    return Failed(
-        request.id,
-        FailureKind.UNAVAILABLE,
-        f"{subject} not enabled yet: no report of support from {', '.join(gate.waiting_for)}; "
-        "nothing was stored",
-        "run `kvctl status` to find the nodes that are down or run an earlier release",
-    )
 
 
 def _invalid(request: AnyRequest, message: str) -> Failed:

@@ -10,8 +10,8 @@ A stopping node therefore turns its traffic away first:
 * It still serves what peers send, including forwarded requests. Rejecting a replica's write would
   make an outcome unknown, because the coordinator has already stored it.
 
-Clients and peers up to 0.9.0 ignore both marks, so the drain never waits for a sender to stop.
-The event loop decides when it ends (`kvctl_node.runtime.event_loop`).
+A client may ignore the mark, so the drain never waits for a sender to stop. The event loop decides
+when it ends (`kvctl_node.runtime.event_loop`).
 """
 
 from __future__ import annotations

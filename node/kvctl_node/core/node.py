@@ -171,8 +171,6 @@ class Node:
             self.outbox,
             self.admin,
             self.snapshot,
-            parts.membership.expiry,
-            parts.membership.data_types,
         )
         handlers.register()
         return {
@@ -456,7 +454,7 @@ class Node:
             self.outbox.record("peer_reachable", peer=sender)
             self._router.on_peer_reachable(now)
             self._handoff.wake()
-            self._disk_check.wake()
+            self._disk_check.on_peer_reachable()
             self.parts.anti_entropy.on_peer_reachable()
 
     def _on_peer_lost(self, peer: str, reason: str, now: Instant) -> None:

@@ -18,7 +18,6 @@
         phi_accrual        the phi suspicion level, for display only
       local_health         longer timeouts while this node is running late
       cluster_clock        the wall-clock time that the members agree on
-      feature_gate         enables a new kind of data once every member supports it
 
 `kvctl_node.consensus` decides which nodes are members.
 

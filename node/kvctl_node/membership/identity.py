@@ -10,8 +10,8 @@
   identifies two values, and one of them is then lost (see riak_kv issues 679 and 1094).
 * `least_actor_epoch` matters when the disk has gone back in time. Its records then name local
   actors whose later dots are missing, so actors from earlier epochs must not mint again. The same
-  holds after a release before 0.6.0 has used the disk, because those releases kept an actor whose
-  entry was pruned.
+  holds if the disk's last generation is not its `PRUNING_SAFE_GENERATION`, because a record may
+  then still name an actor whose entry was pruned.
 
 **Disk ownership.** A disk records its cluster and node, and a node rejects a disk that belongs to
 another. The exception is a cloned cluster, which adopts the disks of its source
@@ -67,7 +67,7 @@ REBUILDING_PARTITIONS = "rebuilding_partitions"
 COMPLETE_PARTITIONS = "complete_partitions"
 """Metadata key: the encoded list of partitions that this disk has held completely."""
 COMPLETE_PARTITIONS_GENERATION = "complete_partitions_generation"
-"""Metadata key: the last generation that was run by a release that maintains that list."""
+"""Metadata key: the last generation in which that list was maintained."""
 NEEDS_DISK_CHECK = "unscreened"
 """Metadata key: b"1" while the disk may hold keys whose tombstones other nodes have reaped."""
 VOTES_SUSPENDED = "votes_suspended"
@@ -79,7 +79,9 @@ TOPOLOGY_MAY_BE_STALE = "map_in_doubt"
 OWNER = "owner"
 """Metadata key: the owner of the disk, as `<cluster id> <node name>`."""
 PRUNING_SAFE_GENERATION = "pruning_safe_generation"
-"""Metadata key: the last generation that was run by a release with `NodeIdentity.retain_actor`."""
+"""Metadata key: the last generation in which `NodeIdentity.retain_actor` was applied."""
+CLOCK_GC = "clock_gc"
+"""Metadata key: b"enabled" or b"presumed" once the disk has been in use under clock GC."""
 
 
 class NodeIdentity(msgspec.Struct):
@@ -200,6 +202,8 @@ def open_identity(
         store_partitions(storage, COMPLETE_PARTITIONS, _infer_complete_partitions(storage, name))
     if reason:
         _require_rebuild(storage, reason)
+    if disk.is_new:
+        mark_clock_gc(storage)
     if disk.is_inherited:
         storage.set_metadata(VOTES_SUSPENDED, b"1")
     _choose_uuid(storage, identity, reason, fresh_uuid, founding_uuid)
@@ -250,15 +254,15 @@ def _require_rebuild(storage: StorageEngine, reason: RebuildReason) -> None:
 
 
 def _is_behind_generation(storage: StorageEngine, key: str) -> bool:
-    """Return whether the previous generation was run by a release that does not update `key`."""
+    """Return whether the disk's last generation did not update `key`."""
     return storage.metadata(key) != storage.metadata("generation")
 
 
 def _infer_complete_partitions(storage: StorageEngine, name: str) -> frozenset[int]:
-    """Return the partitions that were complete when a release before 0.8.0 left the disk.
+    """Return the partitions that were complete on a disk that has no current list of them.
 
-    Such a release overwrites the reason of an unfinished rebuild, so any but `LOST_COMMITS` may
-    hide a loss.
+    On such a disk, the reason of an unfinished rebuild may have overwritten an earlier one, so any
+    but `LOST_COMMITS` may hide a loss.
     """
     document = storage.metadata(CLUSTER_MAP)
     owned = frozenset(
@@ -340,6 +344,17 @@ def _is_inherited(
         f"{name} is lost, move this one out of the cluster, so that {name} starts empty and "
         "rebuilds from any other replicas",
     )
+
+
+def predates_clock_gc(storage: StorageEngine) -> bool:
+    """Return whether the disk was last in use while a member could prune clocks by age alone."""
+    return storage.metadata(CLOCK_GC) not in (b"enabled", b"presumed")
+
+
+def mark_clock_gc(storage: StorageEngine) -> None:
+    """Record that the disk is in use in a cluster that prunes clocks only by clock GC."""
+    if predates_clock_gc(storage):
+        storage.set_metadata(CLOCK_GC, b"enabled")
 
 
 def mark_clean_stop(storage: StorageEngine) -> None:

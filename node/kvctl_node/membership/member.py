@@ -39,10 +39,7 @@ COUNTER_MAX = (1 << 32) - 1
 
 
 class StateKey(IntEnum):
-    """The keys of a member's gossiped state.
-
-    The numbers are part of the wire format, so never renumber them. 2 to 6 and 11 are reserved.
-    """
+    """The keys of a member's gossiped state."""
 
     NAME = 0
     STORAGE_UUID = 1
@@ -222,11 +219,7 @@ def check_delta(delta: MemberDelta) -> None:
     if delta.since and not delta.values:
         return  # Most deltas carry only a heartbeat.
     for key, (version, value) in delta.values.items():
-        # Keys from a later release are kept and relayed without being interpreted.
-        if (
-            type(value) is not _TYPES.get(key, type(value))
-            or not delta.since < version <= delta.version
-        ):
+        if type(value) is not _TYPES.get(key) or not delta.since < version <= delta.version:
             raise ProtocolError(f"gossip delta has a malformed value for key {key}")
     candidate = Member(delta.member, values=delta.values)
     try:

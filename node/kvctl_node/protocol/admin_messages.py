@@ -231,7 +231,7 @@ class ComparisonsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     rebuilding: str = ""
     """The reason why the node is rebuilding, or "" if it is not."""
     streaming: StreamingStatus | None = None
-    """The running or latest rebuild or bootstrap. Releases before 0.14.0 omit it."""
+    """The running or latest rebuild or bootstrap."""
 
 
 class SlowMotionAnswer(msgspec.Struct, frozen=True):
@@ -317,7 +317,7 @@ class KeyRow(msgspec.Struct, frozen=True, kw_only=True):
     dots: tuple[tuple[str, int], ...] = ()
     """The dot of each sibling."""
     deleted: bool = False
-    """Whether the node holds only tombstones. Nodes before release 0.16.0 do not report this."""
+    """Whether the node holds only tombstones."""
 
 
 class KeysAnswer(msgspec.Struct, frozen=True, kw_only=True):
@@ -465,14 +465,14 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     streamed: tuple[int, ...] = ()
     """The token ranges that have been streamed to this node, but whose reads have not switched."""
     hash: str = ""
-    """The hash of the topology in hexadecimal, or "" before release 0.13.0."""
+    """The hash of the topology in hexadecimal."""
     previous_hash: str = ""
     removed_disks: tuple[str, ...] = ()
     """The UUIDs of the disks that the topology has permanently removed."""
     disregarded: bool = msgspec.field(default=False, name="overruled")
     """Whether the topology disregards records that this node may have accepted as a member."""
     joined_epochs: dict[str, int] = {}
-    """The epoch at which each member's disk was admitted. Empty before release 0.14.0."""
+    """The epoch at which each member's disk was admitted."""
     blocked: bool = False
     """Whether the node serves no data because its force-removal has begun."""
 
@@ -535,10 +535,8 @@ class LostRequest(msgspec.Struct, frozen=True, kw_only=True):
     new_disks: dict[str, str] = {}
     """With `force_from`, the new disk UUID of each remaining member whose disk was replaced."""
     above: Count = 0
-    """With `force_from`, an epoch that the new topology must outrank, even if nothing else changes.
-
-    Releases before 0.13.0 ignore this field.
-    """
+    """With `force_from`, an epoch that the new topology must outrank, even if nothing else
+    changes."""
 
 
 class AutoscaleNote(msgspec.Struct, frozen=True, kw_only=True):
@@ -583,7 +581,7 @@ GOSSIP = AdminCommand("gossip", NoArguments, dict[str, MemberBelief])
 """Return the node's view of each member's liveness."""
 HINTS = AdminCommand("hints", NoArguments, HintsAnswer)
 HINT_KEYS = AdminCommand("hint_keys", HintKeysRequest, HintKeysAnswer)
-"""List the head of one hint queue. Releases before 0.15.0 reject the command."""
+"""List the head of one hint queue."""
 HINTS_HOLD = AdminCommand("hints_hold", HoldHints, HintsAnswer)
 HANDOFF = AdminCommand("handoff", NoArguments, HintsAnswer)
 """Start delivering hints now instead of at the next interval."""
@@ -598,9 +596,9 @@ MERKLE_ROOTS = AdminCommand("merkle_roots", NoArguments, RootsAnswer)
 MERKLE_HASHES = AdminCommand("merkle_hashes", HashesRequest, HashesAnswer)
 MERKLE_KEYS = AdminCommand("merkle_keys", KeysRequest, KeysAnswer)
 SLOW_MOTION = AdminCommand("slow_motion", NoArguments, SlowMotionAnswer)
-"""Make the node read the lease on slow motion now. Releases before 0.14.0 reject the command."""
+"""Make the node read the lease on slow motion now."""
 WATCHES = AdminCommand("watches", NoArguments, WatchesAnswer)
-"""Make the node read the watched prefixes now. Releases before 0.16.0 reject the command."""
+"""Make the node read the watched prefixes now."""
 OPERATIONS = AdminCommand("operations", OperationsRequest, OperationsAnswer)
 FAULTS = AdminCommand("faults", NoArguments, FaultsAnswer)
 FAULT_SET = AdminCommand("fault_set", LinkFault, FaultsAnswer)

@@ -59,7 +59,7 @@ class RepairMode(IntEnum):
     BLOCKING = 1
     """Before the response, which makes reads monotonic."""
     NONE = 2
-    """Never, so that the read changes no replica. Nodes up to release 0.11.0 reject this mode."""
+    """Never, so that the read changes no replica."""
 
 
 # ---------------------------------------------------------------- client → node
@@ -68,8 +68,8 @@ class RepairMode(IntEnum):
 class _Redirectable(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """The last field of every get and put.
 
-    msgspec places a keyword-only field after those of any subclass, so that no released message
-    changes its layout.
+    msgspec places a keyword-only field after those of any subclass, which is where the protocol
+    has it.
     """
 
     may_redirect: bool = False
@@ -112,11 +112,7 @@ class ClientPut(_Redirectable, array_like=True, frozen=True, gc=False, tag=1):
 
 @final
 class ClientExpiringPut(ClientPut, array_like=True, frozen=True, gc=False, tag=8):
-    """Write a value that expires.
-
-    This is a separate message so that a node without expiry support drops the frame. It would
-    ignore an extra field in `ClientPut`, and keep the value forever.
-    """
+    """Write a value that expires."""
 
     expires_ms: int = 0  # type: ignore[misc]
     """Unix time in milliseconds at which the value expires. It must be the same in all attempts
@@ -352,12 +348,12 @@ class Description(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=36
     """Maps each node name to its client endpoint."""
     centers: dict[str, str] = {}
     """Maps each node name to its data center. Empty in a single-data-center cluster."""
-    expiry: bool = False
-    """Whether the node accepts `ClientExpiringPut`."""
+    expiry: bool = True
+    """Always true: the node accepts `ClientExpiringPut`."""
     linearizable: tuple[bytes, ...] = ()
     """The prefixes of the linearizable keys."""
-    data_types: bool = False
-    """Whether the node accepts `ClientUpdate`, and backups of counters and sets."""
+    data_types: bool = True
+    """Always true: the node accepts `ClientUpdate`, and backups of counters and sets."""
     change: bytes = b""
     """During a membership change, the topology in the nodes' internal encoding, from which
     `kvctl where` learns which ranges are moving. A client does not need it to route requests."""
@@ -436,21 +432,6 @@ class FailureCause(IntEnum):
     """The node is not a member, is blocked by a force-removal, or must first catch up."""
     LEAVING_NODE_STOPPED = 11
     """A decommission needs a node that is not running. A force-removal does not."""
-
-
-_OLD_CAUSES = {
-    "read quorum not met: fewer than R=": FailureCause.SCAN_WITHOUT_QUORUM,
-    "cannot read every acknowledged write": FailureCause.SCAN_INCOMPLETE,
-    "unknown admin command": FailureCause.UNKNOWN_COMMAND,
-    "knows no command": FailureCause.UNKNOWN_COMMAND,
-}
-"""The causes by the wording of releases before 0.14.0."""
-
-
-def cause_of(failed: Failed) -> int:
-    """Return the `FailureCause` of a reply. Nodes before 0.14.0 send no `cause`."""
-    old = (cause for text, cause in _OLD_CAUSES.items() if text in failed.message)
-    return failed.cause or next(old, FailureCause.OTHER)
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

@@ -7,6 +7,9 @@ A frame is one ZeroMQ message:
     | 1 byte  |          [message, ...]                            (clients) |
     +---------+--------------------------------------------------------------+
 
+Clients and peers have separate versions. The client protocol is public and stays compatible. The
+peer protocol can change freely, because all nodes of a cluster run one release.
+
 Each message is a msgpack array that starts with an integer tag (see `peer_messages`). A single call
 to a typed msgspec decoder decodes and validates an entire frame, so no later code handles unchecked
 types.
@@ -41,11 +44,15 @@ if TYPE_CHECKING:
     from kvctl_node.protocol.peer_messages import PeerFrame
 
 PROTOCOL_VERSION = 5
+"""The version of the frames between clients and nodes."""
+PEER_PROTOCOL_VERSION = 6
+"""The version of the frames between nodes. Raise it in a release that changes a peer message."""
 
 REASONS = ("empty", "version", "oversized", "truncated", "unknown_message", "malformed")
 """All possible values of `MalformedFrameError.reason`."""
 
-_VERSION_BYTE = bytes([PROTOCOL_VERSION])
+_CLIENT_VERSION_BYTE = bytes([PROTOCOL_VERSION])
+_PEER_VERSION_BYTE = bytes([PEER_PROTOCOL_VERSION])
 _COPY_BELOW_BYTES = 4096
 """Below about this size, copying a frame to strip its version byte is faster than a memoryview."""
 
@@ -68,12 +75,12 @@ class MalformedFrameError(ProtocolError):
 
 def encode_frame(frame: PeerFrame | list[ClientRequest] | list[ReplyMessage]) -> bytes:
     """Encode a peer, request or reply frame of at most `MESSAGES_PER_FRAME_MAX` messages."""
-    return _VERSION_BYTE + _encode(frame)
+    return (_CLIENT_VERSION_BYTE if type(frame) is list else _PEER_VERSION_BYTE) + _encode(frame)
 
 
 def decode_replies(data: bytes) -> list[ReplyMessage]:
     """Decode a frame that a node sent to a client. Raises `MalformedFrameError`."""
-    return decode(_replies_decoder, data)
+    return decode(PROTOCOL_VERSION, _replies_decoder, data)
 
 
 def decode_expanded_replies(data: bytes) -> list[ClientReply]:
@@ -90,7 +97,10 @@ def decode_expanded_replies(data: bytes) -> list[ClientReply]:
 
 
 def decode(
-    decoder: msgspec.msgpack.Decoder[_Frame], data: bytes, bytes_max: int = FRAME_BYTES_MAX
+    version: int,
+    decoder: msgspec.msgpack.Decoder[_Frame],
+    data: bytes,
+    bytes_max: int = FRAME_BYTES_MAX,
 ) -> _Frame:
     """Check a frame's size and version, then decode and validate its payload.
 
@@ -101,21 +111,21 @@ def decode(
         raise MalformedFrameError(
             "oversized", f"frame is too large: {size} bytes (the limit is {bytes_max})"
         )
-    if not size or data[0] != PROTOCOL_VERSION:
-        raise _wrong_version(data)
+    if not size or data[0] != version:
+        raise _wrong_version(data, version)
     try:
         return decoder.decode(data[1:] if size < _COPY_BELOW_BYTES else memoryview(data)[1:])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise _classify_error(error) from error
 
 
-def _wrong_version(data: bytes) -> MalformedFrameError:
+def _wrong_version(data: bytes, expected: int) -> MalformedFrameError:
     """Return the error for an empty frame or an unsupported protocol version."""
     if not data:
         return MalformedFrameError("empty", "frame is empty")
     return MalformedFrameError(
         "version",
-        f"unsupported protocol version {data[0]} (this node uses version {PROTOCOL_VERSION})",
+        f"unsupported protocol version {data[0]} (this node uses version {expected})",
     )
 
 

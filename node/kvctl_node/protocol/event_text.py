@@ -75,7 +75,7 @@ def describe_action(kind: str, fields: Mapping[str, Any]) -> str | None:
 
 def _hint_stored_template(fields: Mapping[str, Any]) -> str:
     """Return a template that tells hints from writes, or "" if each write got its own hint."""
-    if "writes" not in fields:  # Up to 0.7.0, `count` was the number of writes.
+    if "writes" not in fields:  # In such a logged event, `count` is the number of writes.
         if fields["count"] > fields["queued"]:
             return "stored {count} writes for {target} as hints ({queued} pending)"
     elif not fields["count"]:

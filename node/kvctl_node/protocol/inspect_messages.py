@@ -1,7 +1,4 @@
-"""The admin commands behind `kvctl inspect`, which return a node's own records.
-
-Nodes up to release 0.12.0 reject them as unknown commands.
-"""
+"""The admin commands behind `kvctl inspect`, which return a node's own records."""
 
 from __future__ import annotations
 
@@ -45,7 +42,7 @@ class CopyAnswer(msgspec.Struct, frozen=True, kw_only=True):
     now_ms: int | None = None
     """The node's cluster clock, or None if the record was read from its disk."""
     rebuilding: str = ""
-    """Why the node has yet to rebuild the key's range, or "". Release 0.13.0 does not report it."""
+    """Why the node has yet to rebuild the key's range, or "" if it need not."""
 
 
 class RecordsRequest(msgspec.Struct, frozen=True):
@@ -67,7 +64,7 @@ class RecordsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     unreadable: list[int]
     """The token ranges in which corrupt records were skipped."""
     problems: tuple[str, ...] = ()
-    """What is wrong with the files of the skipped records. Release 0.13.0 does not report this."""
+    """What is wrong with the files of the skipped records."""
     next: tuple[int, bytes] | None
     """The start of the next page, or None after the last page."""
     now_ms: int

@@ -114,7 +114,6 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     first: int = 0
     """Number of messages to affect, counted at each sender, or across the cluster on client
     links. 0 for no limit."""
-    # Omitted rather than false, because earlier releases reject a fault with an unknown field.
     reset: bool | msgspec.UnsetType = msgspec.UNSET
     """True if the fault resets client connections. Otherwise the field is absent."""
     expires_ms: int | None = None

@@ -1,8 +1,7 @@
 """What a coordinator observed during one traced request, from which `--explain` is written.
 
 The facts contain no prose and no conclusions. A client fetches them with the `explain` command
-while it holds a tracing lease (see `trace_messages`). Nodes up to release 0.10.0 reject that
-command.
+while it holds a tracing lease (see `trace_messages`).
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ class GroupTally(msgspec.Struct, frozen=True):
     dc: str
     counted: list[str]
     eligible: list[str] | None = None
-    """The nodes that could have counted, or None if the coordinator runs release 0.11.0."""
+    """The nodes that could have counted."""
 
 
 class Tally(msgspec.Struct, frozen=True):
@@ -107,12 +106,11 @@ class RequestFacts(msgspec.Struct, kw_only=True):
     bypassed: list[str] = []
     """The reachable primaries that the coordinator left out because they are too late."""
     await_reason: AwaitReason | None = None
-    """Why the tallies have `awaited` nodes. None if they have none, or up to release 0.19.0."""
+    """Why the tallies have `awaited` nodes, or None if they have none."""
     transitional: list[str] = []
     """The members that are joining or leaving."""
     old_and_new: tuple[tuple[str, ...], tuple[str, ...]] | None = None
-    """The range's replicas before and after its move. None if it is not moving, or if the
-    coordinator runs release 0.11.0."""
+    """The range's replicas before and after its move, or None if it is not moving."""
     error: str = ""
     """The message with which the attempt failed, or "" if it succeeded."""
     tallies: list[Tally] = []

@@ -25,6 +25,5 @@ deleted and reaped in the meantime. The response means something different to ea
   sender merges them.
 
 Puts can also be batched in one message, or relayed to another data center. A bootstrapping or
-rebuilding node receives small records together with the key listing (`MerkleKeysReply`). Release
-0.2.0 uses the same messages, which makes rolling upgrades possible.
+rebuilding node receives small records together with the key listing (`MerkleKeysReply`).
 """

@@ -327,7 +327,7 @@ class TombstoneGC:
     def _drop(self, tombstones: list[Tombstone], now: Instant, through_ms: int) -> list[bool]:
         """Drop the tombstones by compare-and-delete, and return whether each one was dropped.
 
-        `through_ms` is the new watermark, or 0 in an order from a release before 0.7.0.
+        `through_ms` is the new watermark.
         """
         grace_ms = self._config.reap_grace_ms - 2 * self._timing.clock_skew_ms
         dropped = []
@@ -349,7 +349,7 @@ class TombstoneGC:
                 if was_dropped
             ]
             self._outbox.record("tombstone_reaped", count=len(keys), keys=format_event_keys(keys))
-            self._marks.advance_reap_watermark(through_ms or now.wall_ms - grace_ms)
+            self._marks.advance_reap_watermark(through_ms)
         return dropped
 
     def _replicas_for(self, key: bytes) -> tuple[str, ...]:

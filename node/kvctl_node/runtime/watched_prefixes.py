@@ -17,7 +17,7 @@ Invariants:
    node that does not confirm the prefix.
 3. A `writes_skipped` event lists the prefixes that were watched during all the writes that it
    counts, because a node reports its pending count before it changes them. The log alone therefore
-   shows whether a count can include a given prefix. Earlier releases list no prefixes.
+   shows whether a count can include a given prefix. An event without a list can include any.
 4. A node deletes a file only while it holds a shared lock on it, and names are never reused. A
    watch that has its lock and finds the file still linked is therefore registered until it exits.
    It writes the prefix before it takes the lock, so a node never reads part of one.

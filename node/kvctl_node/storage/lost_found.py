@@ -8,7 +8,7 @@ aside instead. Each incident is an *entry*:
         note.json       the node, the reason, and whether this may be the last copy
         check.json      what kvctl found when it last compared the records with the cluster
         saved.jsonl     the records that a node dropped, with their vector clocks
-        records.jsonl   records in the format of `kvctl load`; release 0.9.0 saved only this file
+        records.jsonl   records in the format of `kvctl load`; an old entry may have only this file
         ...             files and directories under their original names
 
 The note is durable before anything else enters. It holds the node's inference, which a check of the
@@ -71,7 +71,7 @@ class Check(msgspec.Struct, frozen=True):
     proven: int | None = None
     """The number of unrestored records that this check or an earlier one found to be missing or in
     conflict, or absent after a later loss. Any other skipped record may simply have been deleted.
-    None before release 0.11.0."""
+    None if the check did not record it."""
 
     @property
     def is_clean(self) -> bool:

@@ -28,7 +28,7 @@ def find_outdated_disks(directories: Mapping[str, Path]) -> dict[str, int]:
     for name, directory in directories.items():
         with suppress(sqlite3.Error, OSError, ValueError, TypeError):
             metadata = read_metadata(directory)
-            # Before release 0.8.0, the marks of clock GC differed even between current disks.
+            # An inherited watermark can differ even between current disks.
             marks = GcMarks.from_metadata(metadata.get, inherits_watermark=False)
             disks[name] = int(metadata.get("generation", 0)), marks
     return {

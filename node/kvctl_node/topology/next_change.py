@@ -38,8 +38,8 @@ def next_placement(
 
     Every change brings each affected replica set closer to the goal, so repeated calls reach any
     goal. All `lost` replicas are replaced in a single change, because they block writes and their
-    replacements do not. `may_keep_lost` gives the placement of releases before 0.6.0, which could
-    drop a live replica first.
+    replacements do not. `may_keep_lost` gives a placement that can drop a live replica first, which
+    a step that is already accepted on a disk may have.
     """
     drop_first = frozenset[str]() if may_keep_lost else lost
     if not dc_by_node:

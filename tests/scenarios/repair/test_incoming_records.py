@@ -41,7 +41,7 @@ ACKS = (
     ReplicaPutAck(1),
     HandoffAck(1),
     HomeHeld(1, (True,)),
-    RepairKeysReply(1, MerkleState.READY, changed=(0,), unproven=(0,)),
+    RepairKeysReply(1, MerkleState.READY, changed=(0,)),
 )
 
 

@@ -227,7 +227,7 @@ def test_reap_order_drops_only_old_unchanged_tombstones():
     cluster.run_for(GRACE_S + 1)
     cluster.put("n1", "young", None, w=3)
     keys += [(key.encode(), digest_at(cluster, "n2", key)) for key in ("alive", "young")]
-    order = ReapOrder(1, tuple(keys), cluster.now.wall_ms + 1000)
+    order = ReapOrder(1, tuple(keys), cluster.now.wall_ms + 1000, through_ms=1)
     responses = watch(cluster, ReapDone)
     inject(cluster, "n1", "n2", order)
     assert [response.dropped for _, _, response in responses] == [(True, False, False, False)]
@@ -239,6 +239,6 @@ def test_order_does_not_reap_a_clock_without_versions():
     cluster.run_for(GRACE_S)
     keys = ((b"k", digest_at(cluster, "n2", "k")),)
     replies = watch(cluster, ReapDone)
-    inject(cluster, "n1", "n2", ReapOrder(1, keys, cluster.wall_ms + 1000))
+    inject(cluster, "n1", "n2", ReapOrder(1, keys, cluster.wall_ms + 1000, through_ms=1))
     assert replies == [("n2", "n1", ReapDone(1, (False,)))]
     assert primary_records(cluster, "k")["n2"] is not None

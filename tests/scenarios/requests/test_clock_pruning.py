@@ -11,9 +11,8 @@ from kvctl_node.causality.crdt import total_of
 from kvctl_node.causality.dvvset import ValueType, decode_context, decode_object, encode_context
 from kvctl_node.config import LimitsConfig, RepairConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.protocol.client_messages import PutDone, PutKind
-from kvctl_node.protocol.peer_messages import FeatureSupport, ReplicaPut
+from kvctl_node.protocol.peer_messages import ReplicaPut
 from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import (
     events,
@@ -124,7 +123,7 @@ def test_increment_by_a_pruned_actor_survives_a_delete_with_an_old_context(clust
     assert total_of(read(cluster)) == 5
 
 
-def keep_actor_like_an_older_release(cluster):
+def keep_pruned_actor(cluster):
     storage, position = cluster.hosts["n1"].storage, position_of(cluster, "k")
     storage.put(*position, replace(storage.get(*position), my_actor="n1#1"))
     storage.commit()
@@ -139,7 +138,7 @@ def test_pruned_entry_that_returns_with_a_lower_counter_is_not_continued(cluster
     put(cluster, "n3", "brings back n1:1", older)
     if is_upgraded:
         cluster.hosts["n1"].storage.set_metadata("pruning_safe_generation", b"")
-        keep_actor_like_an_older_release(cluster)
+        keep_pruned_actor(cluster)
         restart(cluster, "n1")
         cluster.run_for(1)
     assert clock(cluster, "n1").highest_counter("n1#1") == 1
@@ -151,19 +150,8 @@ def test_pruned_entry_that_returns_with_a_lower_counter_is_not_continued(cluster
 def test_record_that_names_a_pruned_actor_does_not_mint_under_it(cluster):
     put(cluster, "n1", "first")
     grow_and_prune(cluster)
-    keep_actor_like_an_older_release(cluster)
+    keep_pruned_actor(cluster)
     assert not put(cluster, "n1", "second").covers("n1#1", 1)
-
-
-def test_nothing_is_pruned_while_a_member_runs_an_older_release(monkeypatch):
-    monkeypatch.setattr(FeatureGate, "report", FeatureSupport.UNSUPPORTED)
-    cluster = make_cluster()
-    load(cluster, 3 * LIMIT)
-    cluster.run_for(CHECK_S)
-    overwrite_repeatedly(cluster)
-    assert not events(cluster, "clock_truncated")
-    monkeypatch.undo()
-    assert cluster.run_until(lambda: lengths(cluster) == {LIMIT})
 
 
 # ------------------------------------------------------------ superseded versions stay superseded

@@ -9,10 +9,8 @@ from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.crdt import INTEGER_MAX, elements_of, total_of
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, ValueType, decode_object, encode_context
 from kvctl_node.errors import FailureKind
-from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.protocol.client_messages import ClientUpdate, PutKind, UpdateOperation
 from kvctl_node.protocol.peer_messages import (
-    FeatureSupport,
     Forward,
     ForwardReply,
     ReplicaGet,
@@ -191,16 +189,6 @@ def test_restore_that_missed_its_first_attempt_does_not_double_a_counter(cluster
     cluster.start("n1")
     assert cluster.run_until(lambda: replicas_agree(cluster, "k"))
     assert (len(read(cluster)), update(cluster, "n1", by=2).result) == (2, b"42")
-
-
-def test_typed_writes_wait_until_every_member_supports_them(monkeypatch):
-    monkeypatch.setattr(FeatureGate, "report", FeatureSupport.UNSUPPORTED)
-    cluster = SimulatedCluster(3)
-    assert failure_kind(update(cluster, "n1", by=1)) == FailureKind.UNAVAILABLE
-    assert failure_kind(restore(cluster, ValueType.SET, b"a")) == FailureKind.UNAVAILABLE
-    monkeypatch.undo()
-    cluster.run_for(3)
-    assert update(cluster, "n1", by=1).result == b"1"
 
 
 def test_increment_of_a_linearizable_key_adds_to_its_integer():

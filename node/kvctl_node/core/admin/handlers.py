@@ -8,7 +8,6 @@ import msgspec
 
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import ConfigError, FailureKind
-from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
@@ -54,8 +53,6 @@ class AdminHandlers(msgspec.Struct, frozen=True):
     outbox: Outbox
     admin: AdminCommands
     snapshot: Callable[[Instant], NodeSnapshot]
-    expiry: FeatureGate
-    data_types: FeatureGate
 
     def register(self) -> None:
         """Register the hint and autoscaling commands."""
@@ -88,10 +85,8 @@ class AdminHandlers(msgspec.Struct, frozen=True):
                 (quorum.n, quorum.r, quorum.w, quorum.mode),
                 self.addresses.client_endpoints(self.ring.map.members),
                 dict(self.ring.dc_by_node),
-                self.expiry.is_open,
-                self.ring.linearizable,
-                self.data_types.is_open,
-                b"" if self.ring.change is None else self.ring.change.document,
+                linearizable=self.ring.linearizable,
+                change=b"" if self.ring.change is None else self.ring.change.document,
             ),
         )
 

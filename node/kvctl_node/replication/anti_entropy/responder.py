@@ -102,10 +102,6 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
 
     def on_merkle_keys(self, sender: str, message: MerkleKeys, now: Instant) -> None:
         """Reply with the keys whose digests differ, including keys that the sender lacks."""
-        if message.sparse:  # kvctl 0.2.0 falls back to one partition per request
-            reply = MerkleKeysReply(message.id, (), None, message.sparse)
-            self.outbox.send(sender, reply)
-            return
         theirs, end, is_partial = dict(message.entries), None, False
         if message.partition < 0:
             ours = self._read_records(theirs)
@@ -180,7 +176,6 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             tuple(batch.copies),
             tuple(deferred),
             tuple(index for index in indices if message.copies[index][0] in changed),
-            unproven=tuple(indices),  # makes kvctl 0.2.0 verify these keys with every replica
             is_read_only=is_read_only,
         )
         self.outbox.send(sender, reply)

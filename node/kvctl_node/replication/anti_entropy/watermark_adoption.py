@@ -24,7 +24,4 @@ def adopt_watermarks(replica: Replica, closing: MerkleReply) -> None:
     if authority.complete.isdisjoint(authority.rebuilding):
         marks.advance_reap_consent(closing.reap_consent_ms)
     marks.advance_prune_consent(closing.prune_consent_ms, closing.pruned_length)
-    if closing.prune_watermark_ms is not None:
-        marks.advance_prune_watermark(closing.prune_watermark_ms)
-    elif not marks.read().prune_watermark_ms:  # A release before 0.8.0 has only its consent mark.
-        marks.advance_prune_watermark(closing.prune_consent_ms)
+    marks.advance_prune_watermark(closing.prune_watermark_ms)

@@ -46,7 +46,7 @@ import msgspec
 from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_context
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.membership.feature_gate import FeatureGate
+from kvctl_node.membership.identity import mark_clock_gc, predates_clock_gc
 from kvctl_node.ports import Instant, Position, Record, StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import WitnessQuery, WitnessReply
@@ -103,7 +103,6 @@ class StaleDiskCheck:
         replica: Replica,
         handoff: HintedHandoff,
         outbox: Outbox,
-        clock_gc: FeatureGate,
     ) -> None:
         self._ring = ring
         self._replica = replica
@@ -111,7 +110,6 @@ class StaleDiskCheck:
         self._outbox = outbox
         self._storage, self._marks = replica.storage, replica.marks
         self._authority = replica.authority
-        self._clock_gc = clock_gc
         self._disk_age = self._read_disk_age()
         """The age at startup. Peers can advance the live marks, which would hide missed rounds."""
         self.dropped = 0
@@ -125,7 +123,9 @@ class StaleDiskCheck:
         if stored := self._storage.metadata(_DISK_AGE):
             return DiskAge(*msgspec.msgpack.decode(stored))
         marks = self._marks.read()
-        return DiskAge(marks.reap_consent_ms, marks.prune_consent_ms, not self._clock_gc.is_open)
+        return DiskAge(
+            marks.reap_consent_ms, marks.prune_consent_ms, predates_clock_gc(self._storage)
+        )
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {WitnessReply: self.on_response}
@@ -153,8 +153,13 @@ class StaleDiskCheck:
         """Return the monotonic time at which `on_tick` is next due."""
         return self._runner.next_s
 
-    def wake(self) -> None:
-        """Look for witnesses again, because a peer has become reachable."""
+    def on_peer_reachable(self) -> None:
+        """Look for witnesses again, and record that the disk is in use under clock GC.
+
+        A disk that has reached no peer keeps its age, because a peer may yet find it to be stale.
+        """
+        if self._storage.accepts_writes():
+            mark_clock_gc(self._storage)
         if self._awaited:
             self._runner.wake()
 
@@ -211,11 +216,7 @@ class StaleDiskCheck:
     def on_response(self, sender: str, message: WitnessReply, now: Instant) -> None:
         """Handle a member's standing as a witness, and any verdicts that come with it."""
         self._roster.update(sender, message)
-        through_ms = max(message.reap_watermark_ms, message.pruned_through_ms)
-        if message.untrusted_through_ms is not None:
-            self._marks.distrust_timestamps(message.untrusted_through_ms)
-        elif through_ms > now.wall_ms:
-            self._marks.distrust_timestamps(through_ms)
+        self._marks.distrust_timestamps(message.untrusted_through_ms)
         if self._awaited and self._knows_witnesses():
             self._runner.wake()
         self._runner.on_response(sender, message, now)
@@ -309,8 +310,8 @@ class StaleDiskCheck:
         """Save records to `lost+found`, in the turn that drops them.
 
         If tombstone GC cannot explain why a record is obsolete, the verdict rests on the clock GC
-        watermark alone. A watermark that was set by a release before 0.8.0 can make a write that no
-        other replica has look obsolete, so such a record is saved as a possible last copy.
+        watermark alone. An inherited watermark (see `GcMarks.from_metadata`) can make a write that
+        no other replica has look obsolete, so such a record is saved as a possible last copy.
         """
         entries: dict[str, list[StoredEntry]] = {}
         for partition, key, record, stored in dropped:

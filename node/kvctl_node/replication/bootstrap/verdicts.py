@@ -27,7 +27,7 @@ class DiskAge(NamedTuple):
     reap_consent_ms: int
     prune_consent_ms: int
     predates_clock_gc: bool
-    """Whether a release before 0.6.0 may have pruned clocks since the disk was last in use."""
+    """Whether clocks may have been pruned by age alone since the disk was last in use."""
 
 
 class Evidence(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,9 +66,7 @@ def is_obsolete(evidence: Evidence) -> bool:
         return has_lower_ballot(stale, held) and predates_reap
     if may_be_pruned(evidence, held):
         return True
-    return is_unrelated(stale, held) and (
-        predates_reap or may_be_pruned_by_old_release(evidence, held)
-    )
+    return is_unrelated(stale, held) and (predates_reap or may_be_pruned_by_age(evidence, held))
 
 
 def may_be_lost(evidence: Evidence) -> bool:
@@ -121,8 +119,8 @@ def may_be_pruned(evidence: Evidence, held: StoredObject) -> bool:
     )
 
 
-def may_be_pruned_by_old_release(evidence: Evidence, held: StoredObject) -> bool:
-    """Return whether a release before 0.6.0, which pruned by age alone, may have covered it."""
+def may_be_pruned_by_age(evidence: Evidence, held: StoredObject) -> bool:
+    """Return whether the disk predates clock GC, and pruning by age may have covered the record."""
     return (
         evidence.disk.predates_clock_gc
         and len(held.context.vector) >= evidence.clock_entries

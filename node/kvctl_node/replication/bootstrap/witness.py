@@ -49,7 +49,7 @@ class Witness(msgspec.Struct, frozen=True):
         """Report which records on the sender's stale disk have been reaped or pruned here."""
         ring, storage, authority = self.ring, self.replica.storage, self.replica.authority
         marks, current = self.replica.marks.read(), authority.current_partitions()
-        # Before release 0.7.0 there were no consent marks, so intact disks would seem out of date.
+        # After a reap without consent marks, even intact disks would seem out of date.
         complete = authority.complete if marks.has_reap_consent else current
         is_witness = all(ring.map.partition_of(key) in complete for key, _ in message.records)
         records = message.records if is_witness else ()
@@ -61,18 +61,15 @@ class Witness(msgspec.Struct, frozen=True):
         except CorruptRecordError:
             return  # The sender repeats its query.
         holes = storage.corrupt_partitions()  # The verdicts may have revealed new ones.
-        owned = ring.map.partitions_of(ring.name)
-        is_all_current = authority.refusal is None and current.issuperset(owned)
         response = WitnessReply(
             message.id,
-            is_all_current,
+            ring.map.epoch,
             marks.reap_watermark_ms,
             tuple(obsolete),
             marks.pruned_through_ms,
             marks.untrusted_through_ms,
             tuple(sorted(complete)),
             () if holes is None else tuple(sorted(current - holes)),
-            ring.map.epoch,
         )
         self.outbox.send(sender, response)
 

@@ -52,22 +52,17 @@ class WitnessRoster:
         return self._members[name].reply
 
     def _has_replied(self, name: str) -> bool:
-        """Return whether the member has replied under this node's ring, as far as it reveals."""
+        """Return whether the member has replied under this node's ring."""
         standing = self._members.get(name)
-        return standing is not None and standing.reply.ring_epoch in (None, self._ring.map.epoch)
+        return standing is not None and standing.reply.ring_epoch == self._ring.map.epoch
 
     def witnesses_for(self, partition: int) -> list[str] | None:
         """Return the members to ask about a partition, or None if more replies are needed."""
-        if current := [name for name in self._members if self._is_current(name, partition)]:
-            return [min(current, key=lambda name: self.reply_of(name).ring_epoch is None)]
+        for name, standing in self._members.items():
+            if partition in standing.current:
+                return [name]
         ring = self._ring
         replicas = {*ring.map.owners[partition], *ring.final_replicas[partition]}
         if not all(map(self._has_replied, replicas - ring.lost - {ring.name})):
             return None
         return [name for name, standing in self._members.items() if partition in standing.complete]
-
-    def _is_current(self, name: str, partition: int) -> bool:
-        reply, _, current = self._members[name]
-        if reply.ring_epoch is None:
-            return reply.is_all_current and name in self._ring.map.owners[partition]
-        return partition in current

@@ -51,7 +51,7 @@ class GcMarks(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     Unlike `limits.clock_entries`, this still identifies such clocks after the limit is raised.
     """
     prune_estimate_ms: int = 0
-    """A bound on the entries that a release before 0.6.0 may have pruned, without any round."""
+    """A bound on the entries that may have been pruned by age alone, before clock GC was in use."""
     untrusted_through_ms: int = 0
     """Timestamps up to this time cannot be compared with a watermark."""
 
@@ -61,9 +61,9 @@ class GcMarks(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     ) -> GcMarks:
         """Return the marks in a disk's metadata.
 
-        Releases before 0.8.0 used the consent mark of clock GC as its watermark. On their disks,
-        the watermark may therefore include an unfinished round. It is 0 unless
-        `inherits_watermark` is true.
+        A disk that stores no watermark for clock GC inherits its consent mark as the watermark,
+        which may therefore include an unfinished round. If `inherits_watermark` is false, such a
+        watermark is 0 instead.
         """
         marks = {mark: int(text) for mark, key in _METADATA_KEYS.items() if (text := metadata(key))}
         if inherits_watermark:
@@ -72,7 +72,7 @@ class GcMarks(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def has_reap_consent(self) -> bool:
-        """Whether the consent mark is meaningful. Releases before 0.7.0 reaped without one."""
+        """Whether the consent mark is meaningful, which it is not after a reap without one."""
         return self.reap_consent_ms >= self.reap_watermark_ms
 
     def has_missed_round_of(self, other: GcMarks) -> bool:
@@ -82,7 +82,7 @@ class GcMarks(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def pruned_through_ms(self) -> int:
-        """A time such that no release has pruned a later clock entry."""
+        """A time such that no later clock entry has been pruned."""
         return max(self.prune_consent_ms, self.prune_estimate_ms)
 
     def future_watermark_ms(self, now_ms: int, timing: TimingConfig) -> int:
@@ -107,7 +107,7 @@ _METADATA_KEYS: Final = {
     "prune_estimate_ms": "shortened_through",
     "untrusted_through_ms": "untrusted_through",
 }
-"""Where each mark is stored, as a decimal number. Earlier releases chose these keys."""
+"""Where each mark is stored, as a decimal number."""
 
 
 class GcMarkStore:
@@ -162,7 +162,7 @@ class GcMarkStore:
             self._write(prune_watermark_ms=marks.prune_watermark_ms, prune_consent_ms=through_ms)
 
     def advance_prune_estimate(self, full_clock: CausalContext) -> None:
-        """Record that a release before 0.6.0 may have pruned this clock at its size limit.
+        """Record that this full clock may have been pruned by age, before clock GC was in use.
 
         The pruned entries are assumed to be older than the oldest one that remains.
         """
@@ -176,7 +176,7 @@ class GcMarkStore:
             self._write(untrusted_through_ms=through_ms)
 
     def check_inherited_watermarks(self, last_used_ms: int, timing: TimingConfig) -> None:
-        """Distrust a watermark that was in the future when a release before 0.7.0 left the disk."""
+        """On a disk that was never checked, distrust a watermark that is ahead of its last use."""
         if self._storage.metadata(_METADATA_KEYS["untrusted_through_ms"]) is None:
             self._write(untrusted_through_ms=self.read().future_watermark_ms(last_used_ms, timing))
 

@@ -212,13 +212,7 @@ class ReplicaService:
             self._outbox.send_to_all(message.onward, forwarded)
         if not self._storage.accepts_writes():
             return
-        if message.target:
-            self._replica.apply(partition, key, content, recent)
-            self._handoff.store_hints(
-                [message.target], partition, key, now, counted=message.counted
-            )
-            self._outbox.send(sender, HandoffAck(message.id))
-        elif self._ring.name in self._ring.final_replicas[partition]:
+        if self._ring.name in self._ring.final_replicas[partition]:
             self._replica.apply(partition, key, content, recent)
             if self._outbox.sample_write_event(now.monotonic_s):
                 self._log_stored(key, holder, was_hint=True)

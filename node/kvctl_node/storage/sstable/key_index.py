@@ -8,7 +8,7 @@ sorted one *run* at a time while the SSTable is written, and a prefix lookup tak
     content = msgpack [run, first, next_key, [sort_key, ...]]
 
 A row is verified like a `block`: its checksum must match, and the search key must lie between the
-row's first key and `next_key`. SSTables from earlier releases have no index until they are
+row's first key and `next_key`. An SSTable that was written without an index has none until it is
 compacted.
 """
 

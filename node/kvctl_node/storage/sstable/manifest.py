@@ -30,7 +30,7 @@ def load_manifest(directory: Path, database: Database) -> list[SSTable]:
 
     Raises `CorruptRecordError` or `sqlite3.Error`.
     """
-    # Earlier releases wrote the filter before the manifest entry, and could crash in between.
+    # On an old disk, a crash may have left a filter without its manifest entry.
     database.execute("DELETE FROM bloom WHERE table_id NOT IN (SELECT table_id FROM manifest)")
     descriptions = sorted(
         map(decode_entry, database.execute("SELECT * FROM manifest")),

@@ -92,7 +92,7 @@ class TableDescription(msgspec.Struct, frozen=True, kw_only=True):
     row_count: int
     file_bytes: int
     file_checksum: int = 0
-    """Unused, because every block has its own checksum. Earlier releases wrote this field."""
+    """Unused, because every block has its own checksum. It is set in old manifests."""
     low: Position | None
     high: Position | None
     """Last key (`low` is the first). Both are None if compaction left the SSTable empty."""

@@ -17,7 +17,6 @@ from kvctl_node.causality.backup_restore import (
     COUNT_MAX,
     BackupObject,
     encode_backup_object,
-    has_data_types,
     restore_object,
 )
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
@@ -208,4 +207,3 @@ def test_types_and_expiry_are_restored() -> None:
         encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS, allow_expiry=True
     )
     assert [(s.value, s.type, s.expires_ms) for s in restored.siblings] == [(b"-3", 1, 5)]
-    assert [has_data_types(content) for content in (encoded, None, b"?")] == [True, False, False]

@@ -243,9 +243,7 @@ def test_invalid_delta_is_rejected(change) -> None:
         check_delta(MemberDelta(**{**fields, **change}))
 
 
-def test_unknown_keys_from_later_release_are_kept_and_forwarded() -> None:
+def test_delta_with_an_unknown_key_is_rejected() -> None:
     delta = MemberDelta(member_id(NAME), 1, 1, 0, 0, 2, {0: (1, b"n1"), 99: (2, b"new")})
-    check_delta(delta)
-    copy = Member(delta.member)
-    copy.apply(delta, 0.0)
-    assert copy.delta_since(1, 1, 0.0).values == {99: (2, b"new")}
+    with pytest.raises(ProtocolError, match="key 99"):
+        check_delta(delta)

@@ -24,6 +24,7 @@ from kvctl_node.protocol.client_messages import (
     PutsDone,
 )
 from kvctl_node.protocol.codec import (
+    PEER_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
     REASONS,
     MalformedFrameError,
@@ -43,6 +44,7 @@ REPLIES: tuple[Kind, ...] = typing.get_args(client.ReplyMessage)
 PEER_MESSAGES: tuple[Kind, ...] = typing.get_args(peer.PeerMessage)
 DECODERS = (decode_peer_frame, decode_requests, decode_replies)
 VERSION = bytes([PROTOCOL_VERSION])
+PEER_VERSION = bytes([PEER_PROTOCOL_VERSION])
 
 TEXTS = st.text(max_size=12)
 BLOBS = st.binary(max_size=40)
@@ -128,7 +130,8 @@ def test_frame_above_copy_threshold_round_trips() -> None:
 
 def test_frame_encoding_is_stable() -> None:
     frame = PeerFrame("n1", 1, [ReplicaPutAck(5, [6])])
-    assert encode_frame(frame) == b"\x05\x94\xa2n1\x01\x91\x93\x42\x05\x91\x06\xc4\x00"
+    assert encode_frame(frame) == PEER_VERSION + b"\x94\xa2n1\x01\x91\x93\x42\x05\x91\x06\xc4\x00"
+    assert encode_frame([ClientDescribe(1)]) == b"\x05\x91\x92\x04\x01"
     tags = [kind.__struct_config__.tag for kind in (*REQUESTS, *REPLIES, *PEER_MESSAGES)]
     assert len(set(tags)) == len(tags), "message tags must be unique"
 
@@ -158,9 +161,15 @@ NESTED = b"\x91" * 1_000_000
     ("decode", "data", "reason"),
     [
         *((decode, b"", "empty") for decode in DECODERS),
-        *((decode, bytes([value]) + b"\x90", "version") for decode in DECODERS for value in (4, 6)),
+        *(
+            (decode, bytes([value]) + b"\x90", "version")
+            for decode in DECODERS
+            for value in (4, 99)
+        ),
+        (decode_peer_frame, VERSION + encode_as_peer([])[1:], "version"),
+        (decode_requests, PEER_VERSION + b"\x90", "version"),
         (decode_requests, VERSION + b"\x91\x92\x63\x01", "unknown_message"),
-        (decode_peer_frame, VERSION + b"\x93\xa2n1\x00\x91\x92\x63\x01", "unknown_message"),
+        (decode_peer_frame, PEER_VERSION + b"\x93\xa2n1\x00\x91\x92\x63\x01", "unknown_message"),
         (decode_requests, VERSION + b"\x91\x92\x04\xa1x", "malformed"),
         (
             decode_requests,
@@ -172,10 +181,10 @@ NESTED = b"\x91" * 1_000_000
         (lambda data: decode_requests(data, 99), b"\xff" * 100, "oversized"),
         (decode_requests, encode_frame([ClientDescribe(1)] * (MANY + 1)), "oversized"),
         (decode_peer_frame, encode_as_peer([ReplicaPutAck(1)] * (MANY + 1)), "oversized"),
-        (decode_peer_frame, VERSION + b"\x93\xa2\xff\xfe\x00\x90", "malformed"),
+        (decode_peer_frame, PEER_VERSION + b"\x93\xa2\xff\xfe\x00\x90", "malformed"),
         (decode_replies, encode_frame([AdminDone(1, {"a": None})])[:-1] + NESTED, "malformed"),
-        # Nesting is also limited in skipped fields, which a later version may append.
-        (decode_peer_frame, VERSION + b"\x94\xa2n1\x00\x90" + NESTED, "malformed"),
+        # Nesting is also limited in skipped fields.
+        (decode_peer_frame, PEER_VERSION + b"\x94\xa2n1\x00\x90" + NESTED, "malformed"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -197,12 +206,13 @@ def test_frame_with_maximum_message_count_is_accepted() -> None:
     "place",
     [
         VERSION,
-        VERSION + b"\x93\xa2n1\x00",
-        VERSION + b"\x93\xa2n1\x00\x91\x95\x47\x01",
+        PEER_VERSION,
+        PEER_VERSION + b"\x93\xa2n1\x00",
+        PEER_VERSION + b"\x93\xa2n1\x00\x91\x95\x47\x01",
         VERSION + b"\x91\x93\x25\x01",
         VERSION + b"\x91\x93\x25\x01\x81\xa1a",
     ],
-    ids=["frame", "messages", "entries", "snapshot", "inside a snapshot"],
+    ids=["frame", "peer frame", "messages", "entries", "snapshot", "inside a snapshot"],
 )
 def test_declared_length_does_not_drive_allocation(header: bytes, place: bytes) -> None:
     tracemalloc = pytest.importorskip("tracemalloc")
@@ -226,6 +236,7 @@ def test_fuzzed_frames_raise_only_malformed_frame_error(examples: int) -> None:
     @given(
         st.one_of(
             st.binary(max_size=200).map(lambda data: VERSION + data),
+            st.binary(max_size=200).map(lambda data: PEER_VERSION + data),
             message_lists(PEER_MESSAGES).map(encode_as_peer),
             message_lists(REQUESTS).map(encode_frame),
             message_lists(REPLIES).map(encode_frame),

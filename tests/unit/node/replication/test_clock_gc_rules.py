@@ -1,7 +1,5 @@
 """The conditions under which one node confirms and prunes vector clock entries."""
 
-from types import SimpleNamespace
-
 import pytest
 from msgspec.structs import replace
 
@@ -20,7 +18,6 @@ def make_node(owners="abc"):
     node = LoneNode(owners, limits=LimitsConfig(clock_entries=2))
     parts = node.parts
     parts.membership.is_cluster_clean = parts.replica.stability.is_cluster_clean = True
-    parts.membership.clock_gc = SimpleNamespace(is_open=True)
     parts.replica.long_clocks.has_dropped_stray = False
     return node
 
@@ -31,9 +28,9 @@ def consent(peer, message):
     )
 
 
-def ask(node, *, is_final, stamp_ms=1):
-    clocks = ((b"k", encode_context(clock(p=(2, stamp_ms)))),)
-    reply = node.ask(node.parts.clock_gc, PruneQuery(7, clocks, is_final, 2, 0, 0))
+def ask(node, *, is_final):
+    clocks = ((b"k", encode_context(clock(p=(2, 1)))),)
+    reply = node.ask(node.parts.clock_gc, PruneQuery(7, clocks, is_final, 2, NOW_MS * is_final))
     assert reply.id == 7
     return reply.needed
 
@@ -68,11 +65,19 @@ def test_clock_below_its_limit_confirms_nothing():
     assert ask(node, is_final=False) == (("p#1",),)
 
 
-@pytest.mark.parametrize(("stamp_ms", "through_ms"), [(1, NOW_MS - 4500), (NOW_MS, NOW_MS)])
-def test_final_reply_syncs_a_consent_mark_that_covers_the_first_query(stamp_ms, through_ms):
+@pytest.mark.parametrize("stamp_ms", [1, 2 * NOW_MS])
+def test_second_query_covers_the_entries_and_the_time_of_the_first(stamp_ms):
     node = make_node()
-    ask(node, is_final=True, stamp_ms=stamp_ms)
-    assert (node.marks.read().prune_consent_ms, node.marks.read().pruned_length) == (through_ms, 2)
+    node.store(content(context=clock(p=stamp_ms, q=2, z=3)))
+    sent = node.run(node.parts.clock_gc, PAUSE_S + 1, consent)
+    through_ms = next(query.through_ms for _, _, query in sent if query.is_final)
+    assert 0 <= through_ms - max(stamp_ms, NOW_MS + node.config.timing.clock_skew_ms) < 100
+
+
+def test_final_reply_syncs_the_consent_mark():
+    node = make_node()
+    ask(node, is_final=True)
+    assert (node.marks.read().prune_consent_ms, node.marks.read().pruned_length) == (NOW_MS, 2)
     assert not node.storage.unsynced
     assert node.marks.read().prune_watermark_ms == 0
 
@@ -115,10 +120,9 @@ def test_entry_that_a_member_needs_is_kept_and_checked_again(batch_keys, monkeyp
         lambda node: node.place("abc", "abd"),
         lambda node: setattr(node.ring, "map", replace(node.ring.map, epoch=9)),
         lambda node: setattr(node.parts.membership, "is_cluster_clean", False),
-        lambda node: setattr(node.parts.membership.clock_gc, "is_open", False),
         lambda node: setattr(node.storage, "full", True),
     ],
-    ids=["moving range", "new ring", "hints", "older release", "own disk is full"],
+    ids=["moving range", "new ring", "hints", "own disk is full"],
 )
 def test_obstacle_during_the_pause_voids_the_first_query(obstruct):
     node = make_node()
@@ -198,10 +202,3 @@ def test_round_that_one_member_does_not_finish_makes_nothing_obsolete(has_clocks
     assert obsolete(node) == clock()
     assert node.marks.read().prune_consent_ms
     assert bool(node.marks.read().prune_watermark_ms) is not has_clocks
-
-
-def test_round_of_an_earlier_release_is_recorded_but_cannot_finish():
-    node = make_node("bcd")
-    query = PruneQuery(7, ((b"k", encode_context(LONG)),), True, 2, 500)
-    assert node.ask(node.parts.clock_gc, query).needed == ()
-    assert (node.marks.read().prune_consent_ms, node.marks.read().prune_watermark_ms) == (500, 0)

@@ -22,22 +22,17 @@ def witnesses(
 ):
     """Return peers of which `names` are witnesses that report every record as obsolete.
 
-    The disks of `stale` are suspected, and `keep` report nothing. Without an `epoch`, the peers run
-    a release before 0.8.0.
+    The disks of `stale` are suspected, and `keep` report nothing.
     """
 
     def answer(peer, query):
         obsolete = (peer not in keep,) * len(query.records)
         is_current = peer in names and peer not in stale
-        reply = WitnessReply(query.id, is_current, reaped_ms, obsolete, pruned_ms, untrusted_ms)
-        if epoch:
-            ranges = tuple(range(8))
-            reply = replace(
-                reply,
-                complete=ranges * (peer in names),
-                current=ranges * is_current,
-                ring_epoch=epoch,
-            )
+        ranges = tuple(range(8))
+        complete, current = ranges * (peer in names), ranges * is_current
+        reply = WitnessReply(
+            query.id, epoch, reaped_ms, obsolete, pruned_ms, untrusted_ms, complete, current
+        )
         return peer not in silent and reply
 
     return answer
@@ -58,12 +53,12 @@ def test_suspected_disk_is_a_witness_but_is_not_current():
     node.marks.advance_prune_consent(200, 3)
     node.marks.distrust_timestamps(300)
     query = WitnessQuery(1, ((b"k", encode_context(clock(x=1))),))
-    reply = WitnessReply(1, True, 100, (True,), 200, 300, ranges, ranges, 1)
+    reply = WitnessReply(1, 1, 100, (True,), 200, 300, ranges, ranges)
     assert node.ask(node.parts.witness, query) == reply
     node.parts.authority.begin_disk_check()
-    reply = replace(reply, is_all_current=False, current=())
+    reply = replace(reply, current=())
     assert node.ask(node.parts.witness, query) == reply
-    node.storage.set_metadata("reap_consented_through", b"")  # as release 0.6.0 left it
+    node.storage.set_metadata("reap_consented_through", b"")  # as after a reap without consent
     assert node.ask(node.parts.witness, query) == replace(reply, obsolete=(), complete=())
 
 
@@ -81,17 +76,12 @@ def test_suspected_disk_is_a_witness_but_is_not_current():
         (witnesses(stale="bc", keep="c"), "dropped"),
         (witnesses(stale="bc", keep="bc"), "kept"),
         (witnesses(stale="b", keep="b", silent="c"), "waiting"),
-        (witnesses("c", epoch=None), "dropped"),
-        (witnesses("def", epoch=None), "kept"),
-        (witnesses("def", silent="c", epoch=None), "waiting"),
         (witnesses("b", reaped_ms=0, silent="c"), "kept"),
         (witnesses(reaped_ms=99), "kept"),
         (witnesses(reaped_ms=0, pruned_ms=50), "dropped"),
         (witnesses(reaped_ms=0, pruned_ms=49), "kept"),
         (witnesses(untrusted_ms=99), "dropped"),
         (witnesses(untrusted_ms=100), "kept"),
-        (witnesses(untrusted_ms=None), "dropped"),
-        (witnesses(untrusted_ms=None, reaped_ms=2 * NOW_MS), "kept"),
     ],
 )
 def test_record_is_dropped_only_on_the_word_of_a_replica_with_a_trusted_watermark(peers, outcome):
@@ -140,13 +130,6 @@ def test_consent_mark_is_adopted_unless_it_could_hide_a_missed_reap(is_suspected
     adopt_watermarks(node.parts.replica, MerkleReply(1, 0, reap_consent_ms=100))
     assert node.marks.read().reap_consent_ms == consent_ms
     assert node.parts.authority.complete
-
-
-def test_older_release_supplies_the_clock_gc_watermark_only_to_a_disk_without_one():
-    node = LoneNode()
-    for consent_ms in (100, 200):
-        adopt_watermarks(node.parts.replica, MerkleReply(1, 0, prune_consent_ms=consent_ms))
-        assert node.marks.read().prune_watermark_ms == 100
 
 
 def test_watermarks_only_rise_and_the_pruned_length_only_falls():
@@ -214,7 +197,7 @@ def test_disk_that_is_current_or_empty_is_not_checked():
     node.parts.stale_disk_check.begin()
     assert not node.parts.authority.needs_disk_check
     node.store(content(context=clock(x=1)))
-    node.parts.stale_disk_check.wake()
+    node.parts.stale_disk_check.on_peer_reachable()
     assert not node.run(node.parts.stale_disk_check, 1, witnesses())
 
 
@@ -251,7 +234,7 @@ def test_verdict_of_a_witness_that_has_become_stale_does_not_clear_a_record():
     assert not node.record()
 
 
-def test_watermark_of_an_earlier_release_is_kept_but_does_not_follow_later_consent():
+def test_inherited_watermark_is_kept_but_does_not_follow_later_consent():
     storage = MemoryStorageEngine()
     storage.set_metadata("obsolete_through", b"100")
     GcMarkStore(storage).advance_prune_watermark(50)
@@ -267,7 +250,7 @@ def test_watermark_of_an_earlier_release_is_kept_but_does_not_follow_later_conse
         (clock(p=1, q=1, y=1), (100, 199, False), (100, 200, False)),
         (clock(p=60, q=60, y=60), (100, 200, True), (100, 200, False)),
     ],
-    ids=["tombstone GC", "clock GC", "pruning by an earlier release"],
+    ids=["tombstone GC", "clock GC", "pruning by age"],
 )
 def test_record_is_obsolete_only_on_a_disk_that_missed_a_round(held, missed, took_part):
     node = LoneNode(limits=LimitsConfig(clock_entries=3))
@@ -286,6 +269,33 @@ def test_record_is_obsolete_only_on_a_disk_that_missed_a_round(held, missed, too
     assert query == WitnessQuery(query.id, query.records, 100, 200, False)
 
 
+@pytest.mark.parametrize(
+    ("marker", "has_met_a_peer", "predates_clock_gc"),
+    [
+        (b"", False, True),
+        (b"waiting", False, True),
+        (b"presumed", False, False),
+        (b"enabled", False, False),
+        (b"", True, False),
+        (b"waiting", True, False),
+    ],
+)
+def test_disk_predates_clock_gc_until_it_has_met_a_peer(marker, has_met_a_peer, predates_clock_gc):
+    node = LoneNode()
+    node.store(content(context=clock(x=1)))
+    node.storage.set_metadata("clock_gc", marker)
+    node.restart()
+    if has_met_a_peer:
+        node.parts.stale_disk_check.on_peer_reachable()
+    node.restart()
+    node.place("abc")
+    component = node.parts.stale_disk_check
+    component.on_peer_reachable()  # The peer that finds the disk to be stale does not hide its age.
+    component.begin()
+    *_, (_, _, query) = node.run(component, 1, witnesses())
+    assert query.predates_clock_gc == predates_clock_gc
+
+
 @pytest.mark.parametrize(("last_used_ms", "untrusted_ms"), [(99, 100), (100, 0)])
 def test_inherited_watermark_is_judged_once(last_used_ms, untrusted_ms):
     storage = MemoryStorageEngine()
@@ -302,7 +312,7 @@ def test_slow_member_does_not_interrupt_a_query_to_a_witness():
     component.begin()
     answer = witnesses(silent="cdef")
     *_, (_, _, query) = node.run(component, 0.1, lambda p, q: not q.records and answer(p, q))
-    node.ask(component, WitnessReply(0, True, 100), "f")
+    node.ask(component, WitnessReply(0, 1, 100), "f")
     node.run(component, 0.1)
     node.ask(component, answer("b", query))
     assert not node.record()

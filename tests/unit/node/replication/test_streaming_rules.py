@@ -16,9 +16,8 @@ PAXOS = {"linearizable": ("k",)}
 
 
 def exchange(node, source, session=None):
-    closing = MerkleReply(
-        1, 0, unproven=ALL if source[1:] else (), corrupt=ALL if "!" in source else ()
-    )
+    lacking, corrupt = ALL if source[1:] else (), ALL if "!" in source else ()
+    closing = MerkleReply(1, 0, unproven=lacking, incomplete=lacking, corrupt=corrupt)
     session = session or node.parts.outbox.next_id()
     node.parts.streaming_tracker.on_exchange_complete(source[0], session, closing)
 

@@ -23,7 +23,7 @@ def consent(peer, message):
 
 
 def order(node, record):
-    message = ReapOrder(1, ((b"k", record.digest),), NOW_MS)
+    message = ReapOrder(1, ((b"k", record.digest),), NOW_MS, OLD_MS)
     return node.ask(node.parts.tombstone_gc, message).dropped
 
 
@@ -144,12 +144,11 @@ def test_watermark_exceeds_the_consent_mark_that_any_member_had_before_the_reap(
     assert node.marks.read().reap_watermark_ms > 2 * NOW_MS
 
 
-@pytest.mark.parametrize(("sent_ms", "stored_ms"), [(OLD_MS, OLD_MS), (0, NOW_MS - 99_000)])
-def test_replica_adopts_the_watermark_of_an_order_that_has_one(sent_ms, stored_ms):
+def test_replica_adopts_the_watermark_of_an_order():
     node = make_node()
     keys = ((b"k", node.store(TOMBSTONE).digest),)
-    node.ask(node.parts.tombstone_gc, ReapOrder(1, keys, NOW_MS, sent_ms))
-    assert node.marks.read().reap_watermark_ms == stored_ms
+    node.ask(node.parts.tombstone_gc, ReapOrder(1, keys, NOW_MS, OLD_MS))
+    assert node.marks.read().reap_watermark_ms == OLD_MS
 
 
 def test_order_spares_an_old_tombstone_that_has_gained_a_hint():

@@ -17,7 +17,7 @@ from tests.unit.node.replication.lone_node import clock, content
 MISSED_NOTHING = DiskAge(100, 200, predates_clock_gc=False)
 MISSED_REAP = MISSED_NOTHING._replace(reap_consent_ms=99)
 MISSED_PRUNE = MISSED_NOTHING._replace(prune_consent_ms=199)
-OLD_RELEASE = MISSED_NOTHING._replace(predates_clock_gc=True)
+BEFORE_CLOCK_GC = MISSED_NOTHING._replace(predates_clock_gc=True)
 
 
 def value(**entries):
@@ -64,9 +64,9 @@ VERDICTS = {
     "full clock, but written since": (MISSED_PRUNE, clock(x=1, z=201), FULL, False),
     "successor of a full clock": (MISSED_PRUNE, clock(y=180, z=190), FULL, False),
     "short clock": (MISSED_PRUNE, clock(x=50), value(p=1, y=1), False),
-    "pruned by age": (OLD_RELEASE, clock(x=160), FULL, True),
-    "too young to be pruned by age": (OLD_RELEASE, clock(x=161), FULL, False),
-    "too short to be pruned by age": (OLD_RELEASE, clock(x=50), value(p=160, y=180), False),
+    "pruned by age": (BEFORE_CLOCK_GC, clock(x=160), FULL, True),
+    "too young to be pruned by age": (BEFORE_CLOCK_GC, clock(x=161), FULL, False),
+    "too short to be pruned by age": (BEFORE_CLOCK_GC, clock(x=50), value(p=160, y=180), False),
 }
 
 

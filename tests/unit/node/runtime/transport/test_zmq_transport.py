@@ -12,7 +12,7 @@ import zmq
 
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientGet, GetDone, QuorumSet
-from kvctl_node.protocol.codec import PROTOCOL_VERSION, encode_frame
+from kvctl_node.protocol.codec import PEER_PROTOCOL_VERSION, PROTOCOL_VERSION, encode_frame
 from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGetReply, ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.repair_messages import HandoffAck
@@ -32,13 +32,14 @@ from tests.unit.node.runtime.transport.transport_rig import (
 # ------------------------------------------------------------------ malformed frames
 
 VERSION = bytes([PROTOCOL_VERSION])
+PEER_VERSION = bytes([PEER_PROTOCOL_VERSION])
 GOOD = encode_frame(PeerFrame("n2", 1, [ReplicaPutAck(1)]))
 MALFORMED_FRAMES = {
     "empty": b"",
     "version": b"\x09\x90",
     "truncated": GOOD[:-1],
-    "unknown_message": VERSION + b"\x93\xa2n2\x00\x91\x92\x63\x01",
-    "malformed": VERSION + b"garbage" * 20,
+    "unknown_message": PEER_VERSION + b"\x93\xa2n2\x00\x91\x92\x63\x01",
+    "malformed": PEER_VERSION + b"garbage" * 20,
 }
 
 
@@ -67,6 +68,7 @@ def test_malformed_client_frames_are_counted_by_reason_and_skipped(
         **MALFORMED_FRAMES,
         "unknown_message": VERSION + b"\x91\x92\x63\x01",
         "truncated": VERSION + b"\x91",
+        "malformed": VERSION + b"garbage" * 20,
     }
     for data in malformed.values():
         client.socket.send(data)
