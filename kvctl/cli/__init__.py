@@ -24,7 +24,7 @@ template for a new command.
 Other modules:
 
 * `options`: options that several commands share, and their shell completions.
-* `confirm`: the prompts of commands that erase data.
+* `confirm`: the guards of commands that erase data.
 * `backpressure`: the notes of bulk commands that wait for the nodes to flush.
 * `merge_command`: runs the user's command for `--merge`.
 * `help_text`: `--help` output, generated from the same signatures.

@@ -76,9 +76,9 @@ def wants_json(words: Sequence[str]) -> bool:
     options = group_parameters(GlobalOptions)
     rest = list(takewhile(lambda word: word != "--", words))
     rest = extract_options("", rest, options, given, interspersed=False, lenient=True)
-    if rest[:1] == ["exec"]:  # A `--json` after the program's name belongs to the program.
-        rest = extract_options("", rest[1:], options, given, interspersed=False, lenient=True)
-        rest = [word for word in rest if word != "--json"]
+    if rest[:1] == ["exec"]:  # Everything after the program's name belongs to the program.
+        extract_options("", rest[1:], options, given, interspersed=False, lenient=True)
+        rest = []
     elif rest[:1] == [_AMBIGUOUS_JSON_COMMAND]:
         rest = [word for word in rest if word != "--json"]
     extract_options("", rest, options, given, lenient=True)

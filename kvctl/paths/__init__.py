@@ -24,14 +24,11 @@ from kvctl.paths.selection import (
     DEFAULT_CLUSTER,
     check_selection,
     choose_cluster,
-    clear_deletion,
     cluster_directories,
     cluster_directory,
     cluster_names,
     home_directory,
     open_cluster,
-    record_deletion,
-    was_cluster_deleted,
 )
 from kvctl_node.storage.migrations import FORMAT_VERSION
 
@@ -45,14 +42,11 @@ __all__ = [
     "MadeAt",
     "check_selection",
     "choose_cluster",
-    "clear_deletion",
     "cluster_directories",
     "cluster_directory",
     "cluster_names",
     "home_directory",
     "make_private_directory",
     "open_cluster",
-    "record_deletion",
-    "was_cluster_deleted",
     "write_private_file",
 ]

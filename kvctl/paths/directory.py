@@ -45,7 +45,7 @@ _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
-    | {REMOVALS_FILE, WATCHES_FOLDER, "inferred"}
+    | {REMOVALS_FILE, WATCHES_FOLDER}
 )
 _KVCTL_ENTRY_PREFIXES = (
     ".cluster.json.",
@@ -91,8 +91,6 @@ class ClusterDirectory:
         """The lock file for commands that inject or heal network faults."""
         self.foreground_path = path / "foreground"
         """The file whose deletion ends `kvctl up --fg`."""
-        self.inferred_path = path / "inferred"
-        """The file that exists if the last `kvctl up` selected the cluster as the only one."""
         self.operator_log_path = path / "operator.jsonl"
         """The log of the kills, pauses and other actions on the cluster's nodes."""
         self.client_load_path = path / "client-load.jsonl"

@@ -7,7 +7,6 @@ cluster, then `default`. It never guesses between several clusters.
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from pathlib import Path
 
 from kvctl.errors import ClusterNotFoundError, HomeError
@@ -17,8 +16,6 @@ from kvctl_node.errors import ConfigError, InvalidRequestError
 
 DEFAULT_CLUSTER = "default"
 _TEMPORARY_MARKER = "temporary"
-_DELETION_MARKER = "cluster-deleted"
-"""The file in the home that exists from the deletion of a cluster until the next `up`."""
 
 
 def home_directory() -> Path:
@@ -116,26 +113,6 @@ def choose_cluster(requested: str | None = None, home: Path | None = None) -> st
         f"no cluster selected, and {len(names)} clusters exist: {', '.join(names)}",
         hint="select one with `-c NAME`, or set KVCTL_CLUSTER",
     )
-
-
-def record_deletion(home: Path) -> None:
-    """Record that a cluster was deleted, after which a command may infer a different one."""
-    with suppress(OSError, HomeError):  # The deletion has succeeded, even on a full disk.
-        if cluster_names(home):
-            (home / _DELETION_MARKER).touch(0o600)
-        else:
-            clear_deletion(home)
-
-
-def clear_deletion(home: Path) -> None:
-    """Record that a cluster was started, which makes earlier deletions irrelevant."""
-    with suppress(OSError):  # A leftover marker only causes a prompt or a warning.
-        (home / _DELETION_MARKER).unlink()
-
-
-def was_cluster_deleted() -> bool:
-    """Return True if a cluster was deleted after the last `up`."""
-    return (home_directory() / _DELETION_MARKER).exists()
 
 
 def mark_as_temporary(home: Path) -> None:

@@ -89,6 +89,7 @@ def test_every_command_output_matches_its_schema(
     three_nodes: Cluster, kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
+    monkeypatch.setenv("KVCTL_CLUSTER", three_nodes.name)
     records = tmp_path / "records.jsonl"
     records.write_text('{"key": "loaded", "value": "v"}\n')
     paths = {"RECORDS": str(records), "DIR": str(tmp_path / "backup")}

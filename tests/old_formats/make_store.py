@@ -40,7 +40,7 @@ def main() -> None:
         try:
             expected = _populate(home)
         except BaseException:
-            environment = {**os.environ, "KVCTL_HOME": str(home)}
+            environment = {**os.environ, "KVCTL_HOME": str(home), "KVCTL_CLUSTER": "shop"}
             subprocess.run([os.environ["KVCTL"], "down", "--purge"], env=environment, check=False)
             raise
         (home / "expected.json").write_text(json.dumps(expected, sort_keys=True))

@@ -6,7 +6,6 @@ import os
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
-from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
     Context,
@@ -92,8 +91,6 @@ def delete(
                 options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
                 hint = f"run `{run.suggest('del', options=options)}` to match keys by prefix"
             raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
-        if not dry_run and not confirm_inferred_cluster(run, "delete keys from"):
-            return ExitCode.NO
         _delete_prefix(run, key_prefix, at, {"w": w, "mode": mode, "via": via}, dry_run=dry_run)
         return ExitCode.DONE
     if key is None:

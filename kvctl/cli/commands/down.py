@@ -4,35 +4,33 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from kvctl.cli.confirm import confirm_inferred_cluster, confirm_purge, inferred_ephemeral_cluster
+from kvctl.cli.confirm import require_name_if_ephemeral, require_named_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import ExitCode
 from kvctl.text.node_names import summarize_list
 
 
 @command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
 def down(
     run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
-) -> ExitCode:
+) -> None:
     """Stop a cluster; add --purge to delete its data.
 
     Each node finishes its current work before it exits. A node that does not exit within the
     timeout is killed; no acknowledged writes are lost.
 
-    If neither this command nor the last `up` names the cluster, and it is not `default`, --purge
-    asks for confirmation at a shell prompt. In a script, it only prints a warning.
+    To delete a cluster other than `default`, with --purge or because it is ephemeral, name it with
+    -c or KVCTL_CLUSTER.
 
     Examples:
       kvctl down              stop all nodes and keep their data
       kvctl down --purge      stop all nodes and delete the cluster
     """
     if purge:
-        if not confirm_purge(run):
-            return ExitCode.NO
-    elif inferred_ephemeral_cluster(run) and not confirm_inferred_cluster(run, "delete"):
-        return ExitCode.NO
+        require_named_cluster(run, "down")
+    else:
+        require_name_if_ephemeral(run, "down")
     report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
         run.out.warn(
@@ -46,4 +44,3 @@ def down(
         run.out.note(f"stopped cluster {report.cluster!r}; run `kvctl up` to start it again")
     else:
         run.out.note(f"cluster {report.cluster!r} was not running")
-    return ExitCode.DONE

@@ -10,12 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
-from kvctl.cli.confirm import (
-    can_confirm,
-    confirm,
-    confirm_inferred_cluster,
-    inferred_ephemeral_cluster,
-)
+from kvctl.cli.confirm import can_confirm, confirm, require_name_if_ephemeral
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
@@ -57,9 +52,7 @@ def start(
 
 
 @command("stop", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
-def stop(
-    run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None
-) -> ExitCode:
+def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Stop nodes gracefully.
 
     Each node finishes its current work before it exits. A node that does not exit within the
@@ -70,20 +63,18 @@ def stop(
       kvctl stop n3 --for 10s
     """
     check_selection(nodes, everyone)
-    deletes_data = everyone and for_ is None and _ends_ephemeral(run)
-    if deletes_data and not confirm_inferred_cluster(run, "delete"):
-        return ExitCode.NO
+    if everyone and for_ is None and _has_foreground_command(run):  # This acts as `down`.
+        require_name_if_ephemeral(run, "stop")
     grace_s = run.options.timeout or 10.0
     affected = _engine_for_selection(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
     _show(run, "stopped", affected, for_)
-    return ExitCode.DONE
 
 
-def _ends_ephemeral(run: Invocation) -> bool:
-    """Return True if `stop --all` would act as `down`, and so delete an inferred cluster."""
+def _has_foreground_command(run: Invocation) -> bool:
+    """Return True if the cluster was inferred, and `kvctl up --fg` is attached to it."""
     from kvctl.processes.foreground_marker import is_attached  # noqa: PLC0415 - fast startup
 
-    name = inferred_ephemeral_cluster(run)
+    name = run.pin_cluster()
     return name is not None and is_attached(cluster_directory(name))
 
 
@@ -181,8 +172,6 @@ def wipe(
       kvctl wipe n3
     """
     check_selection(nodes, everyone)
-    if not confirm_inferred_cluster(run, "wipe nodes of"):
-        return ExitCode.NO
     with report_nodes_on_interrupt(run):
         engine = _engine_for_selection(run, nodes, everyone)
         if not force and engine.has_last_copies(*nodes):

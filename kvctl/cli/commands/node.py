@@ -8,7 +8,7 @@ from typing import Annotated
 
 from msgspec import Struct
 
-from kvctl.cli.confirm import confirm, is_interactive
+from kvctl.cli.confirm import can_confirm, confirm
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import NODE_COUNT, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
@@ -298,7 +298,7 @@ def _confirm_data_loss(
     `--force` was given, or if it adds a replacement node and the estimate has no `details`.
     Otherwise this raises `ContradictionError`.
     """
-    if options.commit is None and is_interactive(run):
+    if options.commit is None and can_confirm(run):
         return confirm(run, "the cluster will lose the keys in these token ranges")
     if not change.by_force and (cost.details or not change.joining):
         raise ContradictionError(

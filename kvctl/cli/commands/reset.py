@@ -4,32 +4,32 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from kvctl.cli.confirm import confirm_inferred_cluster
+from kvctl.cli.confirm import require_named_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.restore_health import recover
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ExitCode
 from kvctl.schemas.faults import ResetDocument
 
 
 @command("reset", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
-def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = False) -> ExitCode:
+def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = False) -> None:
     """Heal all faults and start all nodes; --purge erases the data.
 
     Returns once the nodes are ready, can reach each other and use the correct time. Members,
     settings and gateway ports stay as they are.
 
     With --purge, keys, tombstones, revisions, hints and node logs are erased, and requests that a
-    fault was delaying are discarded. On Cassandra, every table is truncated.
+    fault was delaying are discarded. On Cassandra, every table is truncated. To erase a cluster
+    other than `default`, name it with -c or KVCTL_CLUSTER.
 
     Examples:
       kvctl reset             recover from an experiment, and keep the data
       kvctl reset --purge     give the next test an empty cluster
     """
-    if purge and not confirm_inferred_cluster(run, "erase all data in"):
-        return ExitCode.NO
+    if purge:
+        require_named_cluster(run, "reset")
     engine = run.engine
     nodes = engine.config.names  # Fail here if the cluster does not exist.
     if purge:
@@ -43,4 +43,3 @@ def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = F
         run.out.json_line(ResetDocument(engine.name, nodes, purge))
     data = "erased" if purge else "kept"
     run.out.note_if_table(f"cluster {engine.name!r} is ready, with no faults; its data was {data}")
-    return ExitCode.DONE

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Annotated
 
 from kvctl.cli.backpressure import backpressure_for
-from kvctl.cli.confirm import confirm_inferred_cluster
+from kvctl.cli.confirm import require_named_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path
 from kvctl.cli.registration import command
@@ -60,8 +60,8 @@ def restore(
     """
     _check_backup_path(run, directory)
     summary, reporter = read_manifest(directory), LoadReporter(run)
-    if replace and not confirm_inferred_cluster(run, "replace all data in"):
-        return ExitCode.NO
+    if replace:
+        require_named_cluster(run, "restore", str(directory))
     with (
         run.connect_builtin(at) as client,
         Progress("restore", enabled=not run.out.quiet) as progress,

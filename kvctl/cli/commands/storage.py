@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
 from kvctl.cli.parameters import Names
@@ -89,8 +88,6 @@ def salvage(
     Examples:
       kvctl salvage n1
     """
-    if not confirm_inferred_cluster(run, "discard unreadable records in"):
-        return ExitCode.NO
     document = run.builtin().salvage(node, timeout_s=run.wait_timeout_s)
     if count := sum(row.set_aside_records for row in document.nodes):
         run.out.warn(

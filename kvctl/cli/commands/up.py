@@ -236,8 +236,6 @@ def up(
     def start() -> None:
         with nullcontext() if fg else _report_running_nodes(run):
             report = engine.up(options, wait=not no_wait)
-        if not is_inferred:
-            _forget_inferred(report.cluster)
         _show_up(run, report, waited=not no_wait)
         if requested.r or requested.w or requested.config:
             _note_stale_reads(run, report)
@@ -267,18 +265,10 @@ def up(
 
 
 def _announce_inferred(run: Invocation, name: str) -> None:
-    """Say that the cluster was selected as the only one, and record that for `down --purge`."""
     run.out.note(
         f"selected the existing cluster {name!r} because it is the only one; "
         f"run `kvctl up -c {DEFAULT_CLUSTER}` to create a new cluster"
     )
-    with suppress(OSError):  # A cluster must start even on a full disk.
-        cluster_directory(name).inferred_path.touch(0o600)
-
-
-def _forget_inferred(name: str) -> None:
-    with suppress(OSError):  # A leftover file only causes a prompt or a warning.
-        cluster_directory(name).inferred_path.unlink()
 
 
 def _end_foreground(engine: Engine) -> None:

@@ -37,7 +37,7 @@ from kvctl.errors import (
     LockedError,
     NewerFormatError,
 )
-from kvctl.paths import ClusterDirectory, clear_deletion, make_private_directory, record_deletion
+from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl.processes.discovery import (
     GRACE_S,
     ProcessIdentity,
@@ -156,7 +156,6 @@ def _open_or_create(
                 raise
         else:
             state, announcements = open_existing(directory, options, caller)
-        clear_deletion(directory.home)
         if orphan_message:
             announcements = (orphan_message, *announcements)
         with _undo_if_locked_out(state, is_new=is_new):
@@ -256,7 +255,6 @@ def take_down(
         if purge:
             reject_unreadable_locks(directory)
             directory.remove()
-            record_deletion(directory.home)
             Registry(directory.home).delete(directory.name)
     return DownDocument(directory.name, [*stopped, *leftover], [*killed, *forced], purge)
 

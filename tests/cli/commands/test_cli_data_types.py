@@ -23,6 +23,7 @@ def shared():
 @pytest.fixture(autouse=True)
 def cluster(shared, home, monkeypatch):
     monkeypatch.setenv("KVCTL_HOME", str(shared.home))
+    monkeypatch.setenv("KVCTL_CLUSTER", shared.name)
     return shared
 
 

@@ -17,7 +17,6 @@ from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl_node.causality.dvvset import ValueType
 from tests.cli.cli_run import Command, CommandResult
-from tests.cli.stopped_cluster import make_cluster
 from tests.support.simulated_store import CONFIG, SimulatedStore
 
 COUNTER = {"type": "counter", "total": 7}
@@ -192,18 +191,18 @@ def test_a_load_does_not_wait_for_more_input_once_the_cluster_is_unreachable(
         loading.load(simulated.client, entries(), lambda _: None)
 
 
-def test_only_a_restore_that_replaces_data_asks_about_an_inferred_cluster(
+def test_only_a_restore_that_replaces_data_needs_a_named_cluster(
     kvctl: Command, simulated: SimulatedStore, tmp_path: Path
 ) -> None:
     saved = str(tmp_path / "saved")
     assert kvctl("backup", saved).code == 0
-    make_cluster("default")
-    assert kvctl("down", "--purge", "-q").code == 0
-    assert kvctl("restore", saved, terminal=True, typed=b"no\n").code == 0
+    assert kvctl("restore", saved).code == 0
     simulated.client.put("k", "v")
-    for typed, code, keys in ((b"no\n", 1, ["k"]), (b"yes\n", 0, [])):
-        result = kvctl("restore", saved, "--replace", terminal=True, typed=typed)
-        assert (result.code, simulated.stored_keys()) == (code, keys)
+    refused = kvctl("restore", saved, "--replace")
+    assert (refused.code, simulated.stored_keys()) == (2, ["k"])
+    assert f"`kvctl -c demo restore {saved} --replace`" in refused.stderr
+    assert kvctl("-c", "demo", "restore", saved, "--replace").code == 0
+    assert simulated.stored_keys() == []
 
 
 def test_backup_and_restore_report_their_counts(
@@ -219,12 +218,12 @@ def test_backup_and_restore_report_their_counts(
     assert kvctl("backup", str(tmp_path / "b")).text.split()[:3] == [str(tmp_path / "b"), "2", "1"]
 
     simulated.client.increment("hits")
-    result = kvctl("restore", str(saved), "--replace", "-o", "json")
+    result = kvctl("-c", "demo", "restore", str(saved), "--replace", "-o", "json")
     assert (result.code, counts(result)) == (0, {"loaded": 2})
     assert simulated.client.increment("hits").total == 8
 
     with simulated.racing("batch", lambda: simulated.stop("n2", "n3")):
-        result = kvctl("restore", str(saved), "--replace", "-o", "json")
+        result = kvctl("-c", "demo", "restore", str(saved), "--replace", "-o", "json")
     assert (result.code, counts(result)) == (1, {"refused": 2})
     assert sorted(key for _, key in rejections(result)) == ["cart", "hits"]
 

@@ -134,7 +134,7 @@ def test_prompt_does_not_call_a_recoverable_loss_permanent(
 def test_interactive_data_loss_requires_confirmation(
     begun: list[str | None], kvctl: Command
 ) -> None:
-    for typed in (b"", b"\n", b"no\n"):
+    for typed in (b"\n", b"y", b"no\n"):
         assert kvctl(*FORCE_REMOVE, "--force", typed=typed, terminal=True).code == 1
     assert begun == []
     assert kvctl(*FORCE_REMOVE, typed=b"yes\n", terminal=True).code == 0

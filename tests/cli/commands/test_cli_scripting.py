@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import shlex
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -28,7 +26,6 @@ from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.stopped_cluster import make_cluster
-from tests.dashboard.end_to_end.terminal import Terminal
 from tests.support.unprivileged import file_permissions_enforced
 from tests.support.waiting import DEADLINE_S, wait_until
 
@@ -40,61 +37,40 @@ def make_ephemeral(directory: ClusterDirectory) -> None:
     Registry(directory.home).update(directory.name, lambda _: run)
 
 
-@pytest.fixture
-def default_deleted(kvctl: Command, shop: ClusterDirectory) -> None:
-    """Delete the cluster `default`, after which commands infer `shop`."""
-    make_cluster("default")
-    assert kvctl("down", "--purge", "-q") == (0, b"", "")
-
-
 # ------------------------------------------------------------------ inferred clusters
 
 
-@pytest.mark.parametrize(
-    "line",
-    ["down --purge", "down", "reset --purge", "wipe n1", "salvage n1", "del --prefix a"],
-)
-@pytest.mark.usefixtures("default_deleted")
-def test_erasing_an_inferred_cluster_asks_on_a_terminal(
-    line: str, kvctl: Command, shop: ClusterDirectory
+@pytest.mark.parametrize("terminal", [False, True])
+@pytest.mark.parametrize("line", ["down --purge", "down", "reset --purge"])
+def test_an_inferred_cluster_is_not_erased(
+    line: str, terminal: bool, kvctl: Command, shop: ClusterDirectory
 ) -> None:
-    make_ephemeral(shop)
-    outcome = kvctl(*line.split(), terminal=True, typed=b"\n")
-    assert (outcome.code, cluster_names()) == (1, ["shop"])
-    assert "cluster 'shop'" in outcome.stderr
+    if line == "down":
+        make_ephemeral(shop)
+    outcome = kvctl(*line.split(), terminal=terminal, typed=b"yes\n")
+    assert (outcome.code, cluster_names()) == (2, ["shop"])
+    assert f"`kvctl -c shop {line}`" in outcome.stderr
 
 
-@pytest.mark.usefixtures("default_deleted", "no_nodes")
-def test_up_makes_an_earlier_deletion_irrelevant(kvctl: Command) -> None:
-    assert kvctl("up").code == 0
-    assert kvctl("down", "--purge", terminal=True, typed=b"no\n").code == 0
+def test_a_repeated_purge_spares_the_remaining_cluster(kvctl: Command) -> None:
+    make_cluster("default")
+    assert kvctl("down", "--purge", "-q") == (0, b"", "")
+    assert (kvctl("down", "--purge", "-q").code, cluster_names()) == (2, ["shop"])
 
 
-@pytest.mark.usefixtures("default_deleted")
-def test_a_second_purge_warns_in_a_script(kvctl: Command) -> None:
-    second = kvctl("down", "--purge", "-q")
-    assert (second.code, cluster_names()) == (0, [])
-    assert second.stderr.startswith("warning: about to delete cluster 'shop'")
-
-
-@pytest.mark.usefixtures("default_deleted")
-def test_a_selected_cluster_is_purged_without_a_prompt(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    assert kvctl("down", "-q", terminal=True) == (0, b"", ""), "this erases nothing"
+def test_a_named_cluster_is_purged(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
     assert kvctl("-c", "shop", "down", "--purge", "-q", terminal=True) == (0, b"", "")
-    make_cluster()
+    make_ephemeral(make_cluster())
     monkeypatch.setenv("KVCTL_CLUSTER", "shop")
-    assert kvctl("down", "--purge", "-q", terminal=True) == (0, b"", "")
+    assert kvctl("down", "-q", terminal=True) == (0, b"", "")
+    assert cluster_names() == []
 
 
-@pytest.mark.usefixtures("default_deleted")
-def test_the_confirmed_cluster_is_purged_even_if_default_appears_meanwhile(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("kvctl.terminal.output.Output.warn", lambda *_: make_cluster("default"))
-    assert kvctl("down", "--purge", terminal=True, typed=b"yes\n").code == 0
-    assert cluster_names() == ["default"]
+def test_other_commands_infer_the_cluster_silently(kvctl: Command) -> None:
+    make_cluster("default")
+    assert kvctl("down", "--purge").code == 0
+    assert kvctl("down", "-q", terminal=True) == (0, b"", "")
+    assert kvctl("wipe", "n1", "-q", terminal=True) == (0, b"", "")
 
 
 @pytest.fixture
@@ -104,67 +80,12 @@ def no_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("no_nodes")
-def test_up_says_that_it_inferred_the_cluster_and_a_purge_then_warns(kvctl: Command) -> None:
-    started = kvctl("up", terminal=True, typed=b"no\n")
-    assert (started.code, "'shop' because it is the only one" in started.stderr) == (0, True)
-    assert "`kvctl up -c default`" in started.stderr
-    for line in ("down", "reset --purge", "salvage n1"):
-        assert "about to" not in kvctl(*line.split()).stderr
-    purged = kvctl("down", "--purge", "-q")
-    assert (purged.code, cluster_names()) == (0, [])
-    assert purged.stderr.startswith("warning: about to delete cluster 'shop'")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("line", "answer", "remaining"),
-    [
-        ("{kvctl} down --purge", "no", ["shop"]),
-        ("{kvctl} down --purge", "yes", []),
-        ("{kvctl} down --purge -c shop", "", []),
-        ('sh -c "{kvctl} down --purge; true"', "", []),
-        ("exec {kvctl} down --purge", "", []),
-    ],
-    ids=["declined", "confirmed", "named", "script", "session leader"],
-)
-@pytest.mark.usefixtures("no_nodes")
-def test_a_purge_after_an_inferred_up_asks_only_at_a_shell_prompt(
-    line: str, answer: str, remaining: list[str], kvctl: Command
-) -> None:
-    kvctl("up")
-    environment = {"CI": "", "HISTFILE": ""}
-    with Terminal(["--norc", "-i"], program=["bash"], environment=environment) as shell:
-        shell.press(line.format(kvctl=shlex.join([sys.executable, "-m", "kvctl"])) + "\n")
-        shell.until(lambda screen: "type yes" in screen or "deleted cluster" in screen)
-        assert ("type yes" in shell.text) == bool(answer)
-        assert ("about to delete" in shell.text) == ("-c shop" not in line)
-        if answer:
-            shell.press(f"{answer}\n")
-            shell.until(lambda screen: "canceled" in screen or "deleted cluster" in screen)
-    assert cluster_names() == remaining
-
-
-@pytest.mark.parametrize("naming", ["-c shop", "--config -", "KVCTL_CLUSTER"])
-@pytest.mark.usefixtures("no_nodes")
-def test_a_purge_is_silent_once_up_has_named_the_cluster(
-    naming: str, kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    kvctl("up")
-    with monkeypatch.context() as patch:
-        if naming == "KVCTL_CLUSTER":
-            patch.setenv(naming, "shop")
-        options = naming.split() if naming.startswith("-") else ()
-        started = kvctl("up", *options, stdin=b"[quorum]\nr = 2\n")
-    assert (started.code, "only one" in started.stderr) == (0, False)
-    assert kvctl("down", "--purge", "-q") == (0, b"", "")
-
-
-@pytest.mark.usefixtures("no_nodes")
-def test_the_default_cluster_is_started_and_purged_silently(kvctl: Command) -> None:
-    kvctl("down", "--purge")
+def test_up_says_when_it_infers_a_cluster_other_than_default(kvctl: Command) -> None:
+    assert "`kvctl up -c default`" in kvctl("up").stderr
+    assert "only one" not in kvctl("up", "-c", "shop").stderr
+    kvctl("-c", "shop", "down", "--purge")
     make_cluster("default")
     assert "only one" not in kvctl("up").stderr
-    assert kvctl("down", "--purge", "-q") == (0, b"", "")
 
 
 # ------------------------------------------------------------------ up --fg
@@ -190,16 +111,15 @@ def test_down_and_stop_all_end_the_foreground_command(
             shop.foreground_path.unlink(missing_ok=True)
 
 
-@pytest.mark.usefixtures("default_deleted")
-def test_stop_all_asks_before_it_deletes_an_inferred_cluster(
+def test_stop_all_does_not_delete_an_inferred_cluster(
     kvctl: Command, shop: ClusterDirectory
 ) -> None:
     make_ephemeral(shop)
     with shop.foreground_path.open("w") as marker:
         fcntl.flock(marker, fcntl.LOCK_SH)
-        assert kvctl("stop", "--all", terminal=True, typed=b"\n").code == 1
+        assert kvctl("stop", "--all").code == 2
         assert cluster_names() == ["shop"]
-        assert kvctl("stop", "--all", terminal=True, typed=b"yes\n").code == 0
+        assert kvctl("-c", "shop", "stop", "--all").code == 0
     assert cluster_names() == []
 
 
@@ -287,41 +207,21 @@ def test_a_visible_lock_holder_is_not_elsewhere(
 
 
 @pytest.mark.parametrize(
-    ("line", "cluster", "arguments", "warns"),
-    [
-        ("job -q --timeout 5", "default", "job -q --timeout 5", False),
-        ("job -h localhost", "default", "job -h localhost", False),
-        ("job -c job.ini -c", "default", "job -c job.ini -c", False),
-        ("-- job log -- path", "default", "job log -- path", False),
-        ("job -v -- -c shop", "default", "job -v -- -c shop", False),
-        ("-q -c shop job -v", "shop", "job -v", False),
-        ("-- job -c shop -- -v", "default", "job -c shop -- -v", False),
-        ("job a -c shop -v", "shop", "job a -v", True),
-        ("job --cluster=shop", "shop", "job", True),
-        ("job -cshop", "shop", "job", True),
-        ("job a -- -v", "default", "job a -v", True),
-        ("job -- tests -x", "default", "job tests -x", True),
-        ("job - -- -x", "default", "job - -x", True),
-        ("job -- a", "default", "job a", True),
-        ("job log -- path -- b", "default", "job log path -- b", True),
-        ("job --", "default", "job", True),
-    ],
+    "arguments",
+    ["-q --timeout 5", "-h localhost", "a -c shop -v", "--cluster=shop", "-- a", "log -- b", "--"],
+)
+@pytest.mark.parametrize(
+    ("before", "cluster"), [("", "default"), ("--", "default"), ("-q -c shop", "shop")]
 )
 def test_exec_passes_what_follows_the_program(
-    line: str,
-    cluster: str,
-    arguments: str,
-    warns: bool,
-    kvctl: Command,
-    monkeypatch: pytest.MonkeyPatch,
+    arguments: str, before: str, cluster: str, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_cluster("default")
     monkeypatch.setattr(os, "execvpe", execute := Mock())
     monkeypatch.setattr("signal.signal", Mock())
-    outcome = kvctl("exec", *line.split())
+    assert kvctl("exec", *before.split(), "job", *arguments.split()).stderr == ""
     _, words, environment = execute.call_args.args
-    assert (environment["KVCTL_CLUSTER"], words) == (cluster, arguments.split())
-    assert ("put -- before the program" in outcome.stderr) == warns
+    assert (environment["KVCTL_CLUSTER"], words) == (cluster, ["job", *arguments.split()])
 
 
 # ------------------------------------------------------------------ wait

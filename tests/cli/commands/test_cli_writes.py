@@ -247,7 +247,7 @@ def test_messages_on_a_terminal_name_their_subject_and_suggest_commands_that_par
         ("restore saved/backup.json", 2, "`kvctl restore saved`"),
         ("restore saved", 2, "--replace"),
         ("put extra v", 0, "extra"),
-        ("restore saved --replace", 0, "1 key"),
+        ("-c demo restore saved --replace", 0, "1 key"),
         ("del --prefix user", 0, "1 key"),
     ):
         result = kvctl(*line.split(), terminal=True)

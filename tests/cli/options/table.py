@@ -196,8 +196,8 @@ def _transfer_rows() -> Iterator[Row]:
     yield row("backup new", "--level local", called("client.scan", r=None, complete=False))
     yield _connects("backup new")
     yield row("restore saved", "", holds("user:1", b"ann"), code=2)
-    yield row("restore saved", "--replace", holds("user:1"), holds("saved", b"v"))
-    yield _connects("restore saved --replace")
+    yield row("restore saved -c demo", "--replace", holds("user:1"), holds("saved", b"v"))
+    yield _connects("restore saved --replace -c demo")
 
     yield row("recover", "", called("recovery.__init__", write=True, include_unverified=False))
     yield row("recover", "--dry-run", called("recovery.__init__", write=False))
@@ -276,7 +276,7 @@ def _fault_rows() -> Iterator[Row]:
     yield row("faults", "--reveal", called("engine.reveal_faults"))
     yield row("heal f2", "", called("engine.heal", fault_id="f2"))
     yield row("reset", "", called("engine.heal", fault_id=""), not_called("engine.reset"))
-    yield row("reset", "--purge", called("engine.reset"), called("engine.up"))
+    yield row("reset -c demo", "--purge", called("engine.reset"), called("engine.up"))
 
 
 def _process_rows() -> Iterator[Row]:

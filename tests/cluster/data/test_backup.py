@@ -37,6 +37,7 @@ def test_backup_restores_the_same_data_to_any_cluster(
     tmp_path: Path,
 ) -> None:
     monkeypatch.setenv("KVCTL_HOME", str(two_nodes.home))
+    monkeypatch.setenv("KVCTL_CLUSTER", two_nodes.name)
     with two_nodes.client() as client:
         for number in range(200):
             client.put(f"k{number}", b"\xff%d" % number)

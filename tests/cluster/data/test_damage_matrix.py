@@ -37,7 +37,7 @@ SHARED_FILES = {
     "format": ("format", "version", "engine"),
     "keys": ("keys/*.key",),
     "locks": (
-        *("lock", "faults.lock", "foreground", "inferred", "slow-motion", "watches/*"),
+        *("lock", "faults.lock", "foreground", "slow-motion", "watches/*"),
         "../../registry.lock",
     ),
     "registry": ("../../registry.sqlite*", "../../registry.unreadable"),

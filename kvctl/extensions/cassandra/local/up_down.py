@@ -50,7 +50,7 @@ from kvctl.extensions.cassandra.local.schema_file import apply_file
 from kvctl.extensions.cassandra.local.settings import merge_settings
 from kvctl.extensions.cassandra.local.settings_check import check_settings
 from kvctl.extensions.cassandra.local.tokens import initial_tokens
-from kvctl.paths import clear_deletion, make_private_directory, record_deletion, write_private_file
+from kvctl.paths import make_private_directory, write_private_file
 from kvctl.processes.discovery import kill_processes
 from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.ports import check_ports, find_ports, is_free
@@ -108,7 +108,6 @@ def bring_up(
         check_contradictions(cluster.config, options, ephemeral=cluster.state.ephemeral)
         _check_same_version(cluster, options.cassandra_version)
         apply_up_settings(cluster, options.settings)
-        clear_deletion(directory.home)
         if options.foreground:
             create_marker(directory)
         started = _start_members(cluster, timeout_s, wait=wait or statements is not None)
@@ -275,7 +274,6 @@ def take_down(
         remove_marker(directory)
         if purge:
             directory.remove()
-            record_deletion(directory.home)
     others = sorted(found.role for found in rest if found.is_node)
     return DownDocument(directory.name, [*stopped, *others], list(killed), purge)
 
