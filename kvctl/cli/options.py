@@ -207,13 +207,13 @@ def check_directory_path(directory: Path, hint: str) -> None:
         raise InvalidRequestError(f"{existing} is a file, not a directory", hint=hint)
 
 
-def read_config_file(file: Path, warn: Callable[[str], None] | None = None) -> ConfigFile:
+def read_config_file(file: Path) -> ConfigFile:
     """Read a configuration from a file, a pipe, or standard input if `file` is `-`.
 
     The file may omit the nodes (see `up_config.complete_file`). Raises `ConfigError`, or
     `InvalidRequestError` if standard input is closed or a terminal.
     """
     if file != STDIN_PATH:
-        return load_config_file(file, warn=warn, needs_nodes=False)
+        return load_config_file(file, needs_nodes=False)
     stdin = open_stdin("no configuration on standard input", "pipe one in, or specify a file")
-    return read_config(stdin, "stdin", warn=warn, needs_nodes=False)
+    return read_config(stdin, "stdin", needs_nodes=False)

@@ -65,8 +65,6 @@ def with_checked_arguments(method: Callable[Arguments, Result]) -> Callable[Argu
         except TypeError as error:
             raise TypeError(f"{method.__qualname__}() {error}") from None
         for name, value in bound.arguments.items():
-            if value is None and (method.__name__, name) == ("__init__", "timeout_s"):
-                continue  # Earlier releases accept this, and do not wait for the nodes.
             bound.arguments[name] = _check_parameter(signature.parameters[name], value)
         return method(*bound.args, **bound.kwargs)
 

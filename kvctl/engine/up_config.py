@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import TypeVar
 
 import msgspec
@@ -212,30 +212,6 @@ def number_ports(nodes: tuple[NodeSpec, ...], base_port: int) -> tuple[NodeSpec,
         )
         for index, spec in enumerate(nodes)
     )
-
-
-def keep_stored_quorums(
-    config: ClusterConfig, options: UpOptions, warn: Callable[[str], None]
-) -> UpOptions:
-    """Return options with which a file still starts the cluster that an earlier release made of it.
-
-    With data centers, releases up to 0.6.0 replaced an explicit `r = 2` or `w = 2` with a majority.
-    """
-    if options.config is None or not config.replicas:
-        return options
-    stored, requested = config.quorum, overlay(options.config, options).quorum
-    for name in ("r", "w"):
-        size, in_file = getattr(stored, name), getattr(requested, name)
-        has_flag = getattr(options, name) is not None
-        is_written = _is_written(options, f"quorum.{name}")
-        was_replaced = in_file == 2 and size != 2 and size == majority(stored.n)
-        if not has_flag and is_written and was_replaced:
-            warn(
-                f"cluster {config.name!r} keeps {name.upper()}={size}, although the file sets "
-                f"{name} = 2; run `kvctl config set {name}=2` to change it"
-            )
-            options = dataclasses.replace(options, **{name: size})
-    return options
 
 
 def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral: bool) -> None:

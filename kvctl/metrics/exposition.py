@@ -184,7 +184,6 @@ stale_requests           counter Peer requests discarded because their deadline 
 uptime_seconds           gauge   Time since the node started, in seconds.
 cpu_seconds              counter CPU time used by the node, in seconds.
 resident_bytes           gauge   Resident memory of the node in bytes.
-huge_page_bytes          gauge   Heap memory in huge pages. Always 0; kept for compatibility.
 turns                    counter Event loop iterations.
 messages_received        counter Messages received, by socket.
 messages_sent            counter Messages sent, by socket. Replies to a client may share a message.

@@ -195,11 +195,8 @@ def offer(run: Invocation) -> ExitCode:
         fallback = "_files" if offers_files else "false"
         run.out.line(f"_arguments '*: :(({description}))'" if matches else fallback)
         return ExitCode.DONE
-    if os.environ.get("_TYPER_COMPLETE_FISH_ACTION") != "is-args":
-        suffix = "\t{}" if shell == "fish" else ""
-        run.out.content(
-            "".join(f"{word}{suffix.format(matches[word])}\n" for word in matches).encode()
-        )
+    suffix = "\t{}" if shell == "fish" else ""
+    run.out.content("".join(f"{word}{suffix.format(matches[word])}\n" for word in matches).encode())
     if shell == "fish":  # The script's condition must fail for fish to offer files.
         return ExitCode.NO if offers_files and not matches else ExitCode.DONE
     return ExitCode.DONE if offers_files else ExitCode.NO
@@ -207,10 +204,7 @@ def offer(run: Invocation) -> ExitCode:
 
 def _typed_words() -> list[str]:
     """Return the words before the cursor. The last word is incomplete and may be empty."""
-    line = os.environ.get("KVCTL_TYPED", os.environ.get("_TYPER_COMPLETE_ARGS"))
-    if line is None:  # The bash script of an earlier release sets only COMP_WORDS.
-        words = os.environ["COMP_WORDS"].split()[: int(os.environ["COMP_CWORD"]) + 1]
-        return words if len(words) > int(os.environ["COMP_CWORD"]) else [*words, ""]
+    line = os.environ["KVCTL_TYPED"]
     return [*line.split(), ""] if line[-1:].isspace() else line.split()
 
 

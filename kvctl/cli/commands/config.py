@@ -106,7 +106,7 @@ def check(
     if file != STDIN_PATH and (file.is_dir() or is_missing(file)):
         raise InvalidRequestError(f"file not found: {file}")
     try:
-        config = _check_as_up_would(run, read_config_file(file, run.out.warn))
+        config = _check_as_up_would(run, read_config_file(file))
     except (ConfigError, ContradictionError) as error:
         raise CheckFailedError(error.message, hint=error.hint) from error
     for warning in overlap_warnings(config):

@@ -170,7 +170,7 @@ def _to_up_options(run: Invocation, options: ClusterOptions) -> UpOptions:
     Raises `InvalidRequestError` for an invalid value, or `ConfigError` for an invalid file.
     """
     has_dcs = "=" in options.replicas
-    file = read_config_file(options.config, run.out.warn) if options.config else None
+    file = read_config_file(options.config) if options.config else None
     return UpOptions(
         **asdict(options)
         | {

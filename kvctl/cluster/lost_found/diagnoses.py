@@ -3,19 +3,13 @@
 `--fix` compares the records with the cluster, and writes nothing to it. It never deletes an entry,
 because a comparison cannot prove that one is redundant: it skips corrupt records, and can take a
 lost key for a deleted one.
-
-For scripts that were written against 0.9.0, `--fix` also refreshes two files in each entry:
-`records.jsonl` with the records that the cluster lacks, and `conflicts.jsonl` with those whose keys
-have other writes.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 
 from kvctl.client import connect
 from kvctl.cluster.lost_found.recover import Recovery, Result
@@ -25,13 +19,9 @@ from kvctl.engine.inventory import Diagnosis
 from kvctl.text.escaping import shell_quote
 from kvctl.text.plural import pluralize
 from kvctl.text.sizes import format_size
-from kvctl_node.config.node_layout import LOST_FOUND_RECORDS
 from kvctl_node.errors import UnavailableError
-from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.disk.access import translate_os_error
-from kvctl_node.storage.lost_found import SAVED_FILE, Check, Entry, LostFound
-
-CONFLICTS_FILE = "conflicts.jsonl"
+from kvctl_node.storage.lost_found import Check, Entry, LostFound
 
 
 def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> Iterator[Diagnosis]:
@@ -46,7 +36,7 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> 
                 name,
                 "lost+found may hold records",
                 "check which of them the cluster lacks",
-                partial(_compare, state, entries),
+                partial(_compare, state),
                 informational=True,
             )
         yield from _entry_diagnoses(lost_found.entries(), name, is_running=is_running)
@@ -147,44 +137,14 @@ def _has_records(entry: Entry) -> bool:
     return entry.has_store() or entry.dropped_records_file() is not None
 
 
-def _compare(state: LockedState, entries: Sequence[Entry]) -> None:
-    """Check the entries, and refresh their files. Raises `StoreError` or `OSError`."""
-    # A node that is still running its stale-disk check may add more records to its entries.
-    checking = {name for name, snapshot in state.query_running().items() if snapshot.screening}
-    growing = {path for path, note in entries if note.node in checking}
-    entries = [entry for entry in entries if _has_records(entry) and entry.path not in growing]
-    for entry in entries:
-        records = entry.path / LOST_FOUND_RECORDS
-        if entry.dropped_records_file() == records:
-            # Release 0.9.0 saved the records only in this file, which is about to be replaced.
-            durable_file.write_file(entry.path / SAVED_FILE, records.read_bytes())
-    paths = [path / name for path, _ in entries for name in (LOST_FOUND_RECORDS, CONFLICTS_FILE)]
+def _compare(state: LockedState) -> None:
+    """Check which records of the entries the cluster lacks. Raises `StoreError` or `OSError`."""
     failures: list[str] = []
-    with ExitStack() as stack:
-        home = state.directory.home
-        client = stack.enter_context(connect(state.config.name, home=home, allow_stale=False))
-        files = {path: stack.enter_context(_draft(path).open("wb")) for path in paths}
 
-        def write(result: Result) -> None:
-            name = CONFLICTS_FILE if result.outcome == "conflict" else LOST_FOUND_RECORDS
-            if result.current is None:
-                failures.append(result.error)
-            elif result.outcome:
-                for entry in result.entries:
-                    if file := files.get(entry / name):
-                        file.writelines(result.lines())
+    def note_failures(results: Sequence[Result]) -> None:
+        failures.extend(result.error for result in results if result.current is None)
 
-        def write_all(results: Sequence[Result]) -> None:
-            for result in results:
-                write(result)
-
-        Recovery(state, client, write=False).run(write_all)
+    with connect(state.config.name, home=state.directory.home, allow_stale=False) as client:
+        Recovery(state, client, write=False).run(note_failures)
     if failures:
         raise UnavailableError(failures[0])
-    for path in paths:
-        durable_file.sync_file(_draft(path))
-        durable_file.rename(_draft(path), path)
-
-
-def _draft(path: Path) -> Path:
-    return path.with_name(f".{path.name}")

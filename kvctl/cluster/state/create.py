@@ -17,13 +17,7 @@ from kvctl.cluster.processes.sizing import inspect_machine, shortage_warning, wi
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.caller import Caller
 from kvctl.engine.config_diff import apply_at_start
-from kvctl.engine.up_config import (
-    check_contradictions,
-    complete_file,
-    keep_stored_quorums,
-    new_config,
-    overlay,
-)
+from kvctl.engine.up_config import check_contradictions, complete_file, new_config, overlay
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
 from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
@@ -156,7 +150,6 @@ def open_existing(
         if not _has_own_timing(options):
             file, _ = with_scaled_timing(file)
         options = dataclasses.replace(options, config=file)
-    options = keep_stored_quorums(state.config, options, caller.warn)
     check_contradictions(state.config, options, ephemeral=state.run.ephemeral)
     if options.config is None:
         return state, announcements

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import msgspec
 from msgspec.structs import replace
 
-from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import default_dc_replicas, majority
 
 
@@ -18,22 +16,13 @@ class ExplicitSettings(msgspec.Struct):
     limits: dict[str, object] = {}
 
 
-def apply_dc_defaults(
-    config: ClusterConfig, explicit: ExplicitSettings, warn: Callable[[str], None]
-) -> ClusterConfig:
+def apply_dc_defaults(config: ClusterConfig, explicit: ExplicitSettings) -> ClusterConfig:
     """Derive the omitted replication factors and quorums from the data centers."""
     replicas = config.replicas or default_dc_replicas([spec.dc for spec in config.nodes])
     quorum, limits, n = config.quorum, config.limits, sum(replicas.values())
     if "n" not in explicit.quorum:
         omitted = {name: majority(n) for name in ("r", "w") if name not in explicit.quorum}
         quorum = replace(quorum, n=n, **omitted)
-    elif quorum == QuorumConfig(mode=quorum.mode) and quorum.n != n:
-        # Any other wrong N is an error, but releases up to 0.6.0 accepted this one.
-        quorum = QuorumConfig(n, majority(n), majority(n), quorum.mode)
-        warn(
-            f"using N={n} R={quorum.r} W={quorum.w}, because n = {config.quorum.n} does not match "
-            f"the {n} replicas in the data centers; remove `n` to set R and W yourself"
-        )
     if "clock_entries" not in explicit.limits:
         limits = replace(limits, clock_entries=max(limits.clock_entries, 2 * quorum.n + 4))
     return replace(config, replicas=replicas, quorum=quorum, limits=limits)

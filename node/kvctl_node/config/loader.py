@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, NamedTuple
@@ -20,7 +19,6 @@ from kvctl_node.config.parsing import (
     read_toml,
 )
 from kvctl_node.config.permissions import hint_if_denied
-from kvctl_node.config.sections import AutoscaleConfig
 from kvctl_node.config.suggestions import simplify_reason, top_level_hint, unknown_field_hint
 from kvctl_node.errors import ConfigError
 
@@ -30,21 +28,17 @@ _JSON_DECODER = msgspec.json.Decoder(ClusterConfig)
 """
 
 
-def parse_config(
-    text: bytes, *, toml: bool, source: str, warn: Callable[[str], None] | None = None
-) -> ClusterConfig:
+def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
     """Decode and validate a TOML or JSON configuration.
 
-    `warn` receives the warnings about a valid configuration. Raises `ConfigError`. Both kinds of
-    message identify the input as `source`.
+    Raises `ConfigError`, whose message identifies the input as `source`.
     """
-    warnings: list[str] = []
     try:
         if toml:
             config = read_toml(text, ClusterConfig)
             if any(spec.dc for spec in config.nodes):
                 explicit = read_toml(text, ExplicitSettings)
-                config = apply_dc_defaults(config, explicit, warnings.append)
+                config = apply_dc_defaults(config, explicit)
         else:
             config = read_json(text, _JSON_DECODER)
     except DECODE_ERRORS as error:
@@ -53,9 +47,6 @@ def parse_config(
         config.validate()
     except ConfigError as error:
         raise ConfigError(f"{source}: {error.message}", hint=error.hint) from error
-    if warn is not None:
-        for warning in warnings:
-            warn(f"{source}: {warning}")
     return config
 
 
@@ -106,29 +97,21 @@ class ConfigFile(NamedTuple):
         return _read_document(self.text, toml=self.is_toml)
 
 
-def load_config(path: Path, *, warn: Callable[[str], None] | None = None) -> ClusterConfig:
+def load_config(path: Path) -> ClusterConfig:
     """Read a TOML or JSON configuration file. Raises `ConfigError`."""
-    return load_config_file(path, warn=warn).config
+    return load_config_file(path).config
 
 
-def load_config_file(
-    path: Path, *, warn: Callable[[str], None] | None = None, needs_nodes: bool = True
-) -> ConfigFile:
+def load_config_file(path: Path, *, needs_nodes: bool = True) -> ConfigFile:
     """Like `load_config`, but keep the text. See `read_config` for `needs_nodes`."""
     try:
         with path.open("rb") as file:
-            return read_config(file, str(path), warn=warn, needs_nodes=needs_nodes)
+            return read_config(file, str(path), needs_nodes=needs_nodes)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
 
 
-def read_config(
-    stream: IO[bytes],
-    source: str,
-    *,
-    warn: Callable[[str], None] | None = None,
-    needs_nodes: bool = True,
-) -> ConfigFile:
+def read_config(stream: IO[bytes], source: str, *, needs_nodes: bool = True) -> ConfigFile:
     """Read a configuration from a file or a pipe. Raises `ConfigError` or `OSError`.
 
     It is JSON if `source` ends in `.json` or the text starts with a brace, which TOML never does.
@@ -142,25 +125,13 @@ def read_config(
         is_json = is_json or normalize_text(text).lstrip().startswith(b"{")
     config = None if needs_nodes else _parse_without_nodes(text, toml=not is_json, source=source)
     if config is None:
-        config = parse_config(text, toml=not is_json, source=source, warn=warn)
+        config = parse_config(text, toml=not is_json, source=source)
     return ConfigFile(config, text, not is_json)
 
 
 def encode_config(config: ClusterConfig) -> bytes:
-    """Encode a configuration as JSON that `load_config` can read.
-
-    Newer settings are omitted unless they are in use, so that programs that still run an earlier
-    release reject only the clusters that use them.
-    """
-    fields = msgspec.structs.asdict(config)
-    for name in ("linearizable", "allow_stale"):
-        if not fields[name]:
-            del fields[name]
-    fields["autoscale"] = msgspec.structs.asdict(config.autoscale)
-    for name in ("speedup", "host_cpu_max"):
-        if fields["autoscale"][name] == getattr(AutoscaleConfig(), name):
-            del fields["autoscale"][name]
-    return msgspec.json.format(msgspec.json.encode(fields), indent=2)
+    """Encode a configuration as JSON that `load_config` can read."""
+    return msgspec.json.format(msgspec.json.encode(config), indent=2)
 
 
 def read_removals(cluster_directory: Path) -> Removals:

@@ -286,8 +286,6 @@ class NodeSnapshot(msgspec.Struct, kw_only=True):
     """CPU time across all threads."""
     rss_bytes: int = 0
     """Resident set size."""
-    huge_page_bytes: int = 0
-    """Always 0; kept for compatibility."""
     turns: int = 0
     """Number of event loop iterations."""
     transport: TransportSnapshot = TransportSnapshot()

@@ -8,7 +8,7 @@ aside instead. Each incident is an *entry*:
         note.json       the node, the reason, and whether this may be the last copy
         check.json      what kvctl found when it last compared the records with the cluster
         saved.jsonl     the records that a node dropped, with their vector clocks
-        records.jsonl   records in the format of `kvctl load`; an old entry may have only this file
+        records.jsonl   in an old entry, records without clocks, in the format of `kvctl load`
         ...             files and directories under their original names
 
 The note is durable before anything else enters. It holds the node's inference, which a check of the
@@ -208,10 +208,9 @@ class LostFound:
         if entry is None or not entry.exists():
             entry = self.add(node, reason, may_be_last_copy=may_be_last_copy)
             self._record_entries[incident] = entry
-        for name in (SAVED_FILE, LOST_FOUND_RECORDS):
-            with (entry / name).open("ab") as file:
-                for key, stored in objects:
-                    file.write(encode_line(key, stored, with_object=name == SAVED_FILE))
+        with (entry / SAVED_FILE).open("ab") as file:
+            for key, stored in objects:
+                file.write(encode_line(key, stored, with_object=True))
         durable_file.sync_file(entry / SAVED_FILE)
         durable_file.sync_directory(entry)
 

@@ -26,8 +26,7 @@ def completed(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> Callable[[str]
 
     def complete(line: str) -> CommandResult:
         monkeypatch.setenv("_KVCTL_COMPLETE", "complete_bash")
-        monkeypatch.setenv("COMP_WORDS", line)
-        monkeypatch.setenv("COMP_CWORD", str(len(line.split(" ")) - 1))
+        monkeypatch.setenv("KVCTL_TYPED", line)
         return kvctl()
 
     return complete
@@ -239,13 +238,11 @@ def test_tab_completes_in_the_real_shell(
 def test_completions_use_each_shells_format(
     shell: str, typed: str, printed: str, code: int, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Completion must also work with the environment variable set by earlier releases' scripts."""
     monkeypatch.setenv("_KVCTL_COMPLETE", f"complete_{shell}")
-    for name in ("_TYPER_COMPLETE_ARGS", "KVCTL_TYPED"):
-        monkeypatch.setenv(name, typed)
-        outcome = kvctl()
-        assert outcome.code == code
-        assert outcome.text.startswith(printed) and bool(outcome.text) == bool(printed)
+    monkeypatch.setenv("KVCTL_TYPED", typed)
+    outcome = kvctl()
+    assert outcome.code == code
+    assert outcome.text.startswith(printed) and bool(outcome.text) == bool(printed)
 
 
 FREE_FORM_METAVARS = {

@@ -164,9 +164,6 @@ def test_late_advice_overwrites_nothing(sh: Shell) -> None:
     exported = Path("skipped.jsonl").read_text()
     assert {json.loads(line)["key"] for line in exported.splitlines()} == conflicts.keys()
     assert sh.run("recover", "--export", "skipped.jsonl").code == ExitCode.USAGE
-    sh.advice()
-    [records] = sh.cluster.glob("lost+found/*/records.jsonl")
-    assert records.read_text() == "", "each --fix refreshes the file"
 
 
 @pytest.mark.ci
@@ -215,7 +212,7 @@ def test_an_ordinary_delete_after_a_rebuild_does_not_fail_doctor(sh: Shell) -> N
 
 
 @pytest.mark.ci
-def test_records_that_0_9_0_saved_without_clocks_need_consent(sh: Shell) -> None:
+def test_records_saved_without_clocks_need_consent(sh: Shell) -> None:
     sh("up -n 1; put taken new; put same v")
     entry = LostFound(sh.cluster).add("n1", "a test", may_be_last_copy=True)
     lines = [{"key": key, "value": "v"} for key in ("absent", "taken", "same")]

@@ -86,10 +86,7 @@ def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
     for key in ("rewritten", "deleted"):
         run("put", key, "new")
     run("del", "deleted")
-    run("doctor", "--fix")
-    [records] = cluster.directory.path.glob("lost+found/*/records.jsonl")
-    assert len(records.with_name("conflicts.jsonl").read_text().splitlines()) == 2
-    assert run("load", str(records)).code == ExitCode.DONE
+    run("recover")
     expected = {"lost": "old", "lock": "old", "rewritten": "new"}
     assert {line["key"]: line["value"] for line in run("dump").lines} == expected
 

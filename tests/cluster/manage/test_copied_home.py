@@ -108,7 +108,7 @@ def test_older_disk_in_a_copied_home_resurrects_no_key(homes: tuple[ShopHome, Sh
     with copy.connect() as client:
         assert [key for key in KEYS if not client.get(key, r="all").found] == ["k0"]
     assert copy.rebuilds() == 1
-    [saved] = copy.cluster.glob("lost+found/*/records.jsonl")
+    [saved] = copy.cluster.glob("lost+found/*/saved.jsonl")
     assert json.loads(saved.read_text())["value"] == "first"
 
 

@@ -8,12 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.engine.up_config import (
-    check_contradictions,
-    keep_stored_quorums,
-    new_config,
-    number_ports,
-)
+from kvctl.engine.up_config import check_contradictions, new_config, number_ports
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
@@ -189,18 +184,6 @@ def test_named_quorums_are_stored_as_numbers(options: UpOptions, n: int) -> None
     check_contradictions(config, named, ephemeral=False)
     with pytest.raises(ContradictionError):
         check_contradictions(config, UpOptions(r="all"), ephemeral=False)
-
-
-def test_a_cluster_keeps_the_quorums_that_an_earlier_release_put_in_place_of_its_file() -> None:
-    stored, _ = new_config("a", UpOptions(dc={"a": 3, "b": 3}))
-    file, _ = new_config("a", UpOptions(config=stored, r=2, w=2))
-    warnings: list[str] = []
-    options = keep_stored_quorums(stored, UpOptions(config=file), warnings.append)
-    check_contradictions(stored, options, ephemeral=False)
-    assert len(warnings) == 2
-    options = keep_stored_quorums(stored, UpOptions(config=file, r=2), warnings.append)
-    with pytest.raises(ContradictionError):
-        check_contradictions(stored, options, ephemeral=False)
 
 
 def test_replicas_option_is_not_silently_ignored_with_a_file() -> None:

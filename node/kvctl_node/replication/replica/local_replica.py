@@ -590,6 +590,5 @@ class Replica:
                 "clock_truncated",
                 key=key.decode("utf-8", "replace"),
                 dropped=[f"{name}:{counter}" for name, counter, _ in dropped],
-                forced=False,  # Earlier releases also pruned entries that were not obsolete.
             )
         return pruned, {actor for actor, _, _ in dropped}

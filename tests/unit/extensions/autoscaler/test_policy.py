@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 import random
 import re
@@ -23,8 +22,7 @@ from kvctl.extensions.autoscaler.policy import (
     Sample,
     cluster_load,
 )
-from kvctl_node.config import AutoscaleConfig, ClusterConfig, NodeSpec
-from kvctl_node.config.loader import encode_config
+from kvctl_node.config import AutoscaleConfig
 from kvctl_node.errors import ConfigError
 
 CONFIG = AutoscaleConfig(min=3, max=5, ops_per_s=1000)
@@ -286,15 +284,6 @@ def test_speedup_shortens_the_delays_even_if_samples_are_slow(
     times = (number * interval_s for number in range(100))
     acted = (at_s for at_s in times if policy.decide(Sample(at_s, nodes, "n4")).action == action)
     assert next(acted) == after_s
-
-
-def test_new_settings_are_saved_only_if_used_so_that_earlier_releases_can_read_the_file() -> None:
-    def saved(settings: AutoscaleConfig) -> dict[str, object]:
-        config = ClusterConfig((NodeSpec("n1"),), autoscale=settings)
-        return json.loads(encode_config(config))["autoscale"]
-
-    assert not saved(CONFIG).keys() & {"speedup", "host_cpu_max"}
-    assert saved(AutoscaleConfig(speedup=20, host_cpu_max=0)).keys() > {"speedup", "host_cpu_max"}
 
 
 @pytest.mark.parametrize(

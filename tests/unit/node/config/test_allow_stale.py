@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
-from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, QuorumMode
+from kvctl_node.config import QuorumConfig, QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
-from kvctl_node.config.loader import encode_config
 from kvctl_node.config.sections import permits_stale_read
 
 
@@ -33,10 +30,3 @@ def test_stale_read_needs_a_sloppy_get_of_some_replicas_but_not_all(
 ):
     quorum = QuorumConfig(3, default_r, 2, default_mode)
     assert permits_stale_read(quorum, level, **request_fields) == expected
-
-
-@pytest.mark.parametrize(("name", "value"), [("allow_stale", True), ("linearizable", ("lock:",))])
-def test_setting_is_stored_only_if_it_is_used(name, value):
-    nodes = (NodeSpec("n1"),)
-    assert name not in json.loads(encode_config(ClusterConfig(nodes=nodes)))
-    assert json.loads(encode_config(ClusterConfig(nodes=nodes, **{name: value})))[name]

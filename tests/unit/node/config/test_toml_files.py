@@ -21,15 +21,18 @@ def dc_file(quorum, dcs="aaabbb"):
         ("w = 3", 4, 3, ""),
         ("r = 2, w = 2", 2, 2, "do not overlap"),
         ("n = 6", 2, 2, "do not overlap"),
-        ("n = 3, r = 2, w = 2", 4, 4, "using N=6 R=4 W=4"),
     ],
 )
 def test_an_explicit_quorum_is_honored_or_reported(quorum, r, w, warning):
-    assert parse_config(dc_file(quorum), toml=True, source="f").quorum == QuorumConfig(6, r, w)
-    warnings = []
-    config = parse_config(dc_file(quorum), toml=True, source="f", warn=warnings.append)
-    warnings += overlap_warnings(config)
+    config = parse_config(dc_file(quorum), toml=True, source="f")
+    assert config.quorum == QuorumConfig(6, r, w)
+    warnings = overlap_warnings(config)
     assert [warning in text for text in warnings] == [True] * bool(warning)
+
+
+def test_a_replication_factor_that_contradicts_the_data_centers_is_rejected():
+    with pytest.raises(ConfigError, match="N=3 does not match"):
+        parse_config(dc_file("n = 3, r = 2, w = 2"), toml=True, source="f")
 
 
 def test_only_an_omitted_clock_limit_follows_n():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import json
 from contextlib import closing
 from pathlib import Path
 
@@ -20,7 +21,6 @@ from kvctl_node.causality.dvvset import (
     encode_object,
     put_version,
 )
-from kvctl_node.config.node_layout import LOST_FOUND_RECORDS
 from kvctl_node.errors import StorageError
 from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage import lost_found
@@ -89,8 +89,8 @@ def test_preserved_records_of_one_incident_share_an_entry(tmp_path: Path) -> Non
     store.close()
     [(path, note)] = found.entries()
     assert (note.node, note.reason, note.may_be_last_copy) == ("n1", "why", True)
-    lines = (path / LOST_FOUND_RECORDS).read_bytes().splitlines()
-    assert [parse_record(line).key for line in lines] == ["a", "b"]
+    lines = (path / "saved.jsonl").read_bytes().splitlines()
+    assert [json.loads(line)["key"] for line in lines] == ["a", "b"]
 
 
 def test_a_record_is_not_dropped_if_it_cannot_be_preserved(tmp_path: Path) -> None:
