@@ -138,8 +138,9 @@ class Cluster:
             mode: The default quorum mode, as in `Client.get`.
             dc: The number of nodes in each data center, such as `{"a": 3, "b": 3}`.
             level: The default consistency level, as in `Client.get`.
-            durability: `"os"` for writes that survive a process crash, or `"fsync"` for writes
-                that also survive a power loss.
+            durability: `"fsync"` for writes that survive a power failure, or `"os"` for writes
+                that survive only a process crash. The default is `"fsync"` for a named cluster,
+                and `"os"` for a temporary one.
             linearizable: The prefixes of the linearizable keys, such as `["lock:"]`. The prefix
                 `""` matches every key.
             capacity: Relative capacities by node name, such as `{"n1": 2.0}`.

@@ -28,8 +28,10 @@ from kvctl_node.config.fixed_settings import second_cluster_hint
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
+DURABILITY = "storage.durability"
 APPLIED_AT_START = frozenset(
     {
+        DURABILITY,
         "storage.memtable_bytes",
         "storage.frozen_memtables_max",
         "storage.compaction_fanout",
@@ -64,9 +66,13 @@ APPLIED_AT_START = frozenset(
 values may still exist. Size limits are excluded, because stored data may exceed the new limit.
 """
 _LIVE = {"r": "quorum.r", "w": "quorum.w", "mode": "quorum.mode", "allow_stale": "allow_stale"}
-CHANGEABLE = {**_LIVE, **{name: name for name in sorted(APPLIED_AT_START)}}
+CHANGEABLE = {
+    **_LIVE,
+    "durability": DURABILITY,
+    **{name: name for name in sorted(APPLIED_AT_START - {DURABILITY})},
+}
 """The full names of the settings that `kvctl config set` can change, by command-line name."""
-EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": "storage.durability"}
+EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": DURABILITY}
 """The full names of the settings that `kvctl config explain` can vary, by command-line name."""
 _GENERATED_FIELDS = ("cluster_id", "former_clusters", "made_at", "ports_chosen")
 

@@ -262,9 +262,6 @@ def _compare_options(
         yield ConfigDifference(option, current, size, SET_LIVE_HINT)
     yield ConfigDifference("--mode", config.quorum.mode, options.mode, SET_LIVE_HINT)
     yield ConfigDifference("--level", config.level, options.level, SET_AT_START_HINT)
-    yield ConfigDifference(
-        "--durability", config.storage.durability, options.durability, IMMUTABLE_HINT
-    )
     yield ConfigDifference("--partitions", config.partitions, options.partitions, IMMUTABLE_HINT)
     yield ConfigDifference(
         "--linearizable",

@@ -45,10 +45,11 @@ _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
-    | {REMOVALS_FILE, WATCHES_FOLDER}
+    | {REMOVALS_FILE, WATCHES_FOLDER, "durability-chosen"}
 )
 _KVCTL_ENTRY_PREFIXES = (
     ".cluster.json.",
+    ".durability-chosen.",
     ".format.",
     ".version.",
     "client-load.jsonl",
@@ -91,6 +92,8 @@ class ClusterDirectory:
         """The lock file for commands that inject or heal network faults."""
         self.foreground_path = path / "foreground"
         """The file whose deletion ends `kvctl up --fg`."""
+        self.durability_chosen_path = path / "durability-chosen"
+        """The file that exists if `storage.durability` is deliberate, and not an old default."""
         self.operator_log_path = path / "operator.jsonl"
         """The log of the kills, pauses and other actions on the cluster's nodes."""
         self.client_load_path = path / "client-load.jsonl"

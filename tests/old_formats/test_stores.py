@@ -16,8 +16,8 @@ def test_store_keeps_its_data_settings_and_faults(release: str, tmp_path: Path) 
     expected = expected_values(home)
     cluster = kvctl.Cluster(name="shop", home=home)
     try:
-        quorum = cluster.up().config.quorum
-        assert (quorum.r, quorum.w) == (1, 2)
+        config = cluster.up().config
+        assert (config.quorum.r, config.quorum.w, config.storage.durability) == (1, 2, "fsync")
         assert [fault.kind for fault in cluster.heal()] == ["link", "partition"]
         cluster.wait("converged", timeout_s=120)
         with cluster.client() as client:

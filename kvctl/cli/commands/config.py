@@ -62,6 +62,7 @@ from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.loader import ConfigFile
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.config.permissions import is_missing
+from kvctl_node.config.sections import default_durability
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
 
@@ -231,7 +232,7 @@ def set_(
     """Change cluster settings.
 
     R, W, the quorum mode, allow_stale and autoscaling settings take effect immediately. Other
-    settings, such as timeouts and rate limits, are saved and take effect when each node restarts.
+    settings, such as durability and timeouts, are saved and take effect when each node restarts.
     The replication factor (N) and the settings that determine how data is stored cannot be changed
     after the cluster is created; choose them with `kvctl up --replicas` and `kvctl up --config`.
 
@@ -429,7 +430,7 @@ def explain(
     """
     _reject_unexplained(run, _join_pairs(settings))
     config = _hypothetical_config(run, parse_settings(_join_pairs(settings), EXPLAINED))
-    quorum, durability = config.quorum, config.storage.durability
+    quorum, durability = config.quorum, config.storage.durability or default_durability()
     explanation = explain_quorum(
         quorum,
         durability,

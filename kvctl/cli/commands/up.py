@@ -119,8 +119,8 @@ class ClusterOptions(Struct, frozen=True):
     ] = None
     durability: Annotated[
         Literal["os", "fsync"] | None,
-        "Write durability. With `os` (default), acknowledged writes survive a process crash. With "
-        "`fsync`, they also survive a power loss.",
+        "Write durability. With `fsync` (default), acknowledged writes survive a power failure. "
+        "With `os` (default with --ephemeral), they survive only a process crash.",
     ] = None
     base_port: Annotated[
         int | None,

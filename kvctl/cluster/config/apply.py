@@ -22,11 +22,13 @@ from msgspec.structs import asdict
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.cluster.lifecycle.sidecars import reconcile_autoscaler
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
+from kvctl.cluster.state.durability import record_durability
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.config_diff import (
     APPLIED_AT_START,
     CAPACITY_HINT,
     CHANGEABLE,
+    DURABILITY,
     fixed_setting_hint,
     setting_values,
     with_setting,
@@ -36,7 +38,7 @@ from kvctl.processes.discovery import running_nodes
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.suggestions import did_you_mean
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.protocol.client_messages import ClientSetQuorum, QuorumSet
 
 _REQUEST_TIMEOUT_S = 2.0
@@ -52,6 +54,8 @@ def change_settings(state: LockedState, changes: Mapping[str, Any]) -> QuorumCha
     `ConfigError` if the result is invalid.
     """
     before = config = state.config
+    if changes.get(DURABILITY) == "":  # Only a new cluster's configuration may leave it unset.
+        raise ConfigError("durability must be os or fsync, not ''")
     for name, value in changes.items():
         if name not in _SETTABLE:
             _reject_change(before, name, value)
@@ -60,6 +64,8 @@ def change_settings(state: LockedState, changes: Mapping[str, Any]) -> QuorumCha
     quorum = update_quorum(config.name, before.quorum, asdict(config.quorum))
     if config != before:
         state.save(config)
+    if changes.get(DURABILITY):
+        record_durability(state.directory)
     at_start = [name for name in changes if name in APPLIED_AT_START]
     confirmed: tuple[str, ...] = ()
     unconfirmed: tuple[str, ...] = ()

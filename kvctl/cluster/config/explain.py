@@ -137,7 +137,7 @@ def update_quorum(cluster: str, old: QuorumConfig, changes: Mapping[str, object]
 
 def explain(
     quorum: QuorumConfig,
-    durability: str = "os",
+    durability: str = "fsync",
     linearizable: Sequence[str] = (),
     nodes: int | None = None,
     *,
@@ -167,7 +167,7 @@ def explain(
             _reads_survive(quorum, nodes, allow_stale),
             _writes_survive(quorum, nodes, dc_limit),
             _disk_loss(quorum),
-            _power_loss(quorum, durability),
+            _power_loss(durability),
             _monotonic_reads(quorum),
             Guarantee(
                 "no_silent_choice",
@@ -391,21 +391,16 @@ def _disk_loss(quorum: QuorumConfig) -> Guarantee:
     return Guarantee("acknowledged_writes_survive_a_lost_disk", w > 1, text)
 
 
-def _power_loss(quorum: QuorumConfig, durability: str) -> Guarantee:
+def _power_loss(durability: str) -> Guarantee:
     if durability == "fsync":
         text = (
-            "With durability=fsync, an acknowledged write survives kill -9 and a simultaneous "
-            "power loss on all machines."
+            "With durability=fsync, an acknowledged write survives kill -9 of every node, and a "
+            "power failure."
         )
     else:
-        outage = (
-            "a single machine loses power (W = 1)"
-            if quorum.w == 1
-            else f"W = {quorum.w} or more machines lose power at the same time"
-        )
         text = (
-            "With durability=os, an acknowledged write survives kill -9 of every node, but it can "
-            f"be lost if {outage}."
+            "With durability=os, an acknowledged write survives kill -9 of every node, but a power "
+            "failure can undo it. Replication does not help, because all nodes share one machine."
         )
     return Guarantee("acknowledged_writes_survive_power_loss", durability == "fsync", text)
 

@@ -38,6 +38,7 @@ from kvctl.cluster.processes.orphans import stop_displaced
 from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
+from kvctl.cluster.state.durability import upgrade_durability
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import HomeError, KvctlError, NodeStartError
@@ -140,6 +141,7 @@ def _start_missing(
         save_overruled_disks(state, down)
         prepare_start(state, down)
         upgrade_data(state, down)
+        upgrade_durability(state)
     check_ports([state.config.node(name) for name in down])
     state.record_desired_state(names, RUNNING)
     at_ms = time.time_ns() // 1_000_000

@@ -14,16 +14,18 @@ import msgspec
 from kvctl.cluster.lifecycle.nodes import check_open_files, start_nodes, stop_nodes
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, with_origin
 from kvctl.cluster.processes.sizing import inspect_machine, shortage_warning, with_scaled_timing
+from kvctl.cluster.state.durability import record_durability
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.caller import Caller
-from kvctl.engine.config_diff import apply_at_start
+from kvctl.engine.config_diff import DURABILITY, apply_at_start, with_setting
 from kvctl.engine.up_config import check_contradictions, complete_file, new_config, overlay
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
+from kvctl.errors import AlreadyRunningError, ContradictionError, HomeError, PortTakenError
 from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
 from kvctl.processes.ports import assigned_ports, check_ports, find_ports
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig, TimingConfig
+from kvctl_node.config.sections import default_durability
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 from kvctl_node.storage.outdated_disks import find_outdated_disks
 
@@ -106,6 +108,8 @@ def create_cluster(
     if not _has_own_timing(options):
         config, timing_messages = with_scaled_timing(config)
         announcements += timing_messages
+    durability = config.storage.durability or default_durability(ephemeral=bool(options.ephemeral))
+    config = with_setting(config, DURABILITY, durability)
     check_open_files(config)
     config = msgspec.structs.replace(
         config,
@@ -122,6 +126,8 @@ def create_cluster(
     directory.write_format()
     config = msgspec.structs.replace(config, made_at=str(directory.current_origin()))
     directory.save(config)
+    if not options.ephemeral:
+        record_durability(directory)
     return config, announcements
 
 
@@ -144,24 +150,43 @@ def open_existing(
     check_disk_space(directory, config.names)
     state = LockedState(directory, with_origin(directory, config), caller)
     state.reject_elsewhere()
-    announcements = (adopt_copy(state),) if directory.is_copy(state.config) else ()
+    announcements: tuple[str, ...] = (adopt_copy(state),) if directory.is_copy(state.config) else ()
     if options.config is not None and not options.config.nodes:
         file = complete_file(options.config, options, state.config)
         if not _has_own_timing(options):
             file, _ = with_scaled_timing(file)
         options = dataclasses.replace(options, config=file)
     check_contradictions(state.config, options, ephemeral=state.run.ephemeral)
-    if options.config is None:
-        return state, announcements
+    if options.config is not None or options.durability is not None:
+        announcements += _apply_startup_settings(state, options)
+    return state, announcements
+
+
+def _apply_startup_settings(state: LockedState, options: UpOptions) -> tuple[str, ...]:
+    """Save the settings of `--config` and `--durability`, and return a message per change.
+
+    Raises `ContradictionError` if one of them would change while nodes are running.
+    """
+    is_running = bool(state.processes())
+    requested = overlay(options.config or state.config, options)
+    requested.storage.validate()
+    current, chosen = state.config.storage.durability, requested.storage.durability
+    if is_running and options.durability and chosen != current:
+        raise ContradictionError(
+            f"cluster {state.config.name!r} is running with --durability {current}, not {chosen}",
+            hint=f"run `kvctl config set durability={chosen}` and restart the nodes to change it",
+        )
+    if not chosen:
+        default = default_durability(ephemeral=state.run.ephemeral)
+        requested = with_setting(requested, DURABILITY, current if is_running else default)
     config, changes = apply_at_start(
-        state.config,
-        overlay(options.config, options),
-        options.config_settings,
-        running=bool(state.processes()),
+        state.config, requested, options.config_settings, running=is_running
     )
     if changes:
         state.save(config)
-    return state, announcements + changes
+    if chosen:
+        record_durability(state.directory)
+    return changes
 
 
 def start_all(state: LockedState, *, timeout_s: float | None) -> tuple[tuple[str, ...], str]:

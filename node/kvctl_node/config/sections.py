@@ -83,12 +83,18 @@ def permits_stale_read(quorum: QuorumConfig, level: str, r: int = 0, mode: int =
     return r < 0 or 1 < r < quorum.n  # The other levels read only one data center.
 
 
+def default_durability(*, ephemeral: bool = False) -> str:
+    """Return the durability of a cluster whose creator did not choose one."""
+    return "os" if ephemeral else "fsync"
+
+
 class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Durability and tuning of the storage engine."""
 
-    durability: str = "os"
-    """`os`: acknowledged writes survive a process crash (`kill -9`). `fsync`: they also survive a
-    power failure, at the cost of one disk sync per group commit."""
+    durability: str = ""
+    """`fsync`: acknowledged writes survive a power failure, at the cost of one disk sync per group
+    commit. `os`: they survive only a process crash (`kill -9`). If unset, it is `os` for a
+    temporary or ephemeral cluster, and `fsync` for any other."""
     memtable_bytes: int = 16 * 1024 * 1024
     """Size at which a memtable is frozen and flushed to an SSTable. Measured as memory use
     including overhead, not as payload size."""
@@ -109,7 +115,7 @@ class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def validate(self) -> None:
         """Raise `ConfigError` if a value is out of range."""
-        if self.durability not in ("os", "fsync"):
+        if self.durability not in ("", "os", "fsync"):
             raise ConfigError(f"durability must be os or fsync, not {self.durability!r}")
         _check_minimum("storage", self, 4096, "memtable_bytes")
         _check_minimum("storage", self, 2, "compaction_fanout")

@@ -195,7 +195,7 @@ def open_identity(
         is_behind_actor_epoch=known_actor_epoch > identity.actor_epoch,
         doubt=disk_doubt,
         fits_power_failure=is_other_boot and fits_power_failure,
-        has_lost_commits=is_other_boot and _may_have_unsynced_commits(storage, durability),
+        has_lost_commits=is_other_boot and _may_have_unsynced_commits(storage),
     )
     reason, must_retire = assess_disk(disk)
     if _is_behind_generation(storage, COMPLETE_PARTITIONS_GENERATION):
@@ -236,10 +236,9 @@ def _choose_actor_epoch(
         identity.retire_actors(storage, above=known_epoch, gap=0)
 
 
-def _may_have_unsynced_commits(storage: StorageEngine, durability: str) -> bool:
-    """Return whether the last process used `os` durability and did not stop cleanly."""
-    last_durability = storage.metadata("durability") or durability.encode()
-    return last_durability == b"os" and storage.metadata("clean_stop") != b"1"
+def _may_have_unsynced_commits(storage: StorageEngine) -> bool:
+    """Return whether the last process did not stop cleanly, and is not known to have synced."""
+    return storage.metadata("durability") != b"fsync" and storage.metadata("clean_stop") != b"1"
 
 
 def _require_rebuild(storage: StorageEngine, reason: RebuildReason) -> None:

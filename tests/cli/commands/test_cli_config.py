@@ -195,8 +195,8 @@ def test_explain_names_the_consistency_level_of_its_guarantees(kvctl: Command) -
         (("explain", "n=0"), "N must be at least 1, not 0"),
         (("explain", "mode=lax"), "mode must be strict or sloppy, not 'lax'"),
         (("explain", "durability=ram"), "durability must be os or fsync, not 'ram'"),
-        (("set", "durability=fsync"), "cannot change storage.durability from 'os' to 'fsync'"),
-        (("set", "storage.durability=fsync"), "cannot change storage.durability"),
+        (("set", "durability=ram"), "durability must be os or fsync, not 'ram'"),
+        (("set", "partitions=8"), "cannot change partitions from 1024 to '8'"),
         (("set", "storage.durable=1"), "unknown setting 'storage.durable'"),
     ],
 )

@@ -34,7 +34,7 @@ NODE_FILES = {
 }
 SHARED_FILES = {
     "config": ("cluster.json", "removals.json"),
-    "format": ("format", "version", "engine"),
+    "format": ("format", "version", "engine", "durability-chosen"),
     "keys": ("keys/*.key",),
     "locks": (
         *("lock", "faults.lock", "foreground", "slow-motion", "watches/*"),

@@ -14,8 +14,6 @@ from kvctl_node.protocol.admin_messages import CHANGES
 from tests.cluster.manage.loop_disk import LoopDisk
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.long
-
 FOUNDERS = ("n1", "n2", "n3")
 MARKER_LAG_S = 0.5
 """How long after its last sync a commit marker must change to look like a copy."""
@@ -82,6 +80,22 @@ def is_in(disk, step):
     return any(report.phase == step for report in responses.values())
 
 
+@pytest.mark.ci
+def test_default_settings_keep_every_write_and_lock(disk):
+    disk.kvctl("up", "-n3", "--linearizable=lock/")
+    with writes_until_power_fails(disk) as keys, kvctl.connect(home=disk.home) as client:
+        client.put("lock/held", "ann", if_absent=True)
+        written = len(keys)  # A ballot may have forced a sync, so write more after it.
+        wait_until(lambda: len(keys) >= written + 20)
+    disk.kvctl("up")
+    assert missing(disk, keys) == []
+    with kvctl.connect(home=disk.home) as client:
+        with pytest.raises(kvctl.ConditionFailedError):
+            client.put("lock/held", "ben", if_absent=True)
+        assert client.get("lock/held").value == b"ann"
+
+
+@pytest.mark.long
 def test_recovery_with_fsync_is_an_ordinary_restart(disk):
     create(disk, "fsync")
     before = founders_disks(disk)
@@ -94,6 +108,7 @@ def test_recovery_with_fsync_is_an_ordinary_restart(disk):
     disk.kvctl("node", "add", "--plan")
 
 
+@pytest.mark.long
 def test_new_cluster_and_its_settings_survive(disk):
     disk.kvctl("up", "-n3")
     before = founders_disks(disk)
@@ -104,6 +119,7 @@ def test_new_cluster_and_its_settings_survive(disk):
     assert founders_disks(disk) == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("durability", "change", "step", "members"),
     [
@@ -129,6 +145,7 @@ def test_membership_change_resumes(disk, durability, change, step, members):
     assert durability == "os" or missing(disk, keys) == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("step", "remedy"), [("vote", "up"), ("pending", "up"), ("pending", "fix")]
 )

@@ -40,7 +40,8 @@ def other_value(value: Any) -> Any:
 
 def with_changed_field(struct: Any, name: str) -> Any:
     """Return a copy of `struct` with a different value in the field `name`."""
-    return replace(struct, **{name: other_value(getattr(struct, name))})
+    value = "os" if name == "durability" else other_value(getattr(struct, name))
+    return replace(struct, **{name: value})
 
 
 def changed_files() -> Iterator[tuple[str, ClusterConfig]]:

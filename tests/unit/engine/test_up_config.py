@@ -76,7 +76,6 @@ CONTRADICTIONS = [
     (SINGLE_DC, UpOptions(r=1), "-r 1", "without a restart"),
     (SINGLE_DC, UpOptions(w=3), "-w 3", "without a restart"),
     (SINGLE_DC, UpOptions(mode="strict"), "--mode strict", "without a restart"),
-    (SINGLE_DC, UpOptions(durability="fsync"), "--durability fsync", "fixed"),
     (SINGLE_DC, UpOptions(partitions=64), "--partitions 64", "fixed"),
     (SINGLE_DC, UpOptions(capacity={"n2": 2.0}), "--capacity n2=2.0", "kvctl node set"),
     (

@@ -303,6 +303,8 @@ def all_settings() -> str:
             is_live = name == "autoscale" or field.name in ("r", "w", "mode")
             when = "live" if is_live else "on restart" if changes else "no"
             default = str(getattr(section(), field.name)).lower()
+            if field.name == "durability":
+                default = config.sections.default_durability()
             rows.append((f"`{field.name}`", default, when, field.description))
         head = ("Setting", "Default", "Changeable", "Description")
         parts += [f"## [{name}]", "", struct_description(section), "", _table(head, rows), ""]

@@ -127,8 +127,9 @@ def test_restart_detects_stale_disk(
         assert (restarted.actor_for(first.actor) != first.actor) == ("disk_doubt" in then)
 
 
-def test_host_crash_is_judged_by_the_durability_that_was_in_use(storage) -> None:
-    start(storage, durability="os")
+@pytest.mark.parametrize("recorded", ["os", ""])
+def test_host_crash_is_judged_by_the_durability_that_was_in_use(storage, recorded: str) -> None:
+    start(storage, durability=recorded)
     start(storage, durability="fsync", boot_id="boot2")
     assert storage.metadata(REBUILDING) == RebuildReason.LOST_COMMITS.encode()
 
