@@ -54,7 +54,7 @@ def reraise_interrupt(unraisable: sys.UnraisableHookArgs) -> None:
 
 
 def main() -> None:
-    """Run the command line and exit with its exit code."""
+    """Run the command line and exit with its exit code, or die of SIGINT after Ctrl-C."""
     if sys.platform == "win32":
         sys.stderr.write(_WINDOWS_ERROR)
         sys.exit(_USAGE)
@@ -76,10 +76,10 @@ def main() -> None:
     signal.signal(signal.SIGALRM, signal.SIG_IGN)  # ignore a pending re-raise
     sys.unraisablehook = sys.__unraisablehook__
     if code == INTERRUPTED:
-        # CPython remembers a Ctrl-C that arrived while it evaluated a string (such as an
-        # annotation), even if the exception was caught, and `python -m` then exits by SIGINT.
-        # Evaluating another string clears that flag.
-        eval("0")
+        # A shell stops its script only if the command dies of SIGINT. CPython does that after an
+        # uncaught interrupt, once it has run its exit handlers and flushed its streams.
+        sys.excepthook = lambda *_: None
+        raise KeyboardInterrupt
     sys.exit(code)
 
 

@@ -46,7 +46,7 @@ class ExitCode(IntEnum):
     TIMED_OUT = 124
     """Timeout: the command gave up waiting for a condition or a lock."""
     INTERRUPTED = 130
-    """Interrupted by Ctrl-C."""
+    """Interrupted by Ctrl-C: kvctl died of SIGINT, which a shell reports as this code."""
 
 
 class KvctlError(StoreError):

@@ -224,6 +224,8 @@ def main() -> int:
     """Read a config from stdin, and write the replies to stdout."""
     # A supervisor may signal every process. The parent then stops the worker and reads its results.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    # The parent stops the worker with SIGINT, which a background job would otherwise ignore.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         run_worker(msgspec.json.decode(sys.stdin.readline(), type=WorkerConfig))
     except StoreError as error:

@@ -3,7 +3,7 @@
 A failing command raises a `StoreError` with a one-line message. This module prints it to stderr as
 text or, with `-o json`, as `{"error": {"code", "kind", "message", "hint"}}`. The exit code comes
 from `kvctl.errors.exit_code_of`. A traceback is printed only with `--debug`. A closed stdout is not
-an error (see `kvctl.terminal.streams`), and Ctrl-C exits with code 130.
+an error (see `kvctl.terminal.streams`), and neither is Ctrl-C (see `kvctl.__main__`).
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ from kvctl.dashboard.web.origin_policy import HOST
 from kvctl.errors import KvctlError
 from kvctl.terminal.streams import wait_for_hangup
 from kvctl.text.install_hints import extra_hint
+from kvctl_node.errors import InvalidRequestError
 
 DEFAULT_PORT = 8765
 STANDARD_INPUT = 0
@@ -57,10 +58,11 @@ def dashboard_command(
 def serve(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
     """Serve until interrupted, passing `announce` a message with the URL once listening.
 
-    Raise `WebServerError` if `textual-serve` is not installed or the port is in use.
+    Raise `InvalidRequestError` if `textual-serve` is not installed, and `WebServerError` if the
+    port is in use.
     """
     if find_spec("textual_serve") is None:
-        raise WebServerError(
+        raise InvalidRequestError(
             "the web dashboard requires the textual-serve package",
             hint=extra_hint("web"),
         )

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from aiohttp import web
 from textual_serve.server import Server
 
+from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.dashboard.web.origin_policy import HOST, is_same_origin, rewrite_page, security_headers
 
 SHUTDOWN_S = 1.0
@@ -50,15 +51,18 @@ class GuardedServer(Server):
 
 
 def run_server(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
-    """Serve until interrupted."""
-    web.run_app(
-        GuardedServer(command, port=port, title=title).make_app(),
-        host=HOST,
-        port=port,
-        # aiohttp calls this once the server is listening.
-        print=lambda *_: announce(
-            f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"
-        ),
-        # Open tabs never disconnect on their own, so do not wait long for them.
-        shutdown_timeout=SHUTDOWN_S,
-    )
+    """Serve until a signal arrives, and then raise `KeyboardInterrupt`."""
+    with interrupt_on_termination():
+        web.run_app(
+            GuardedServer(command, port=port, title=title).make_app(),
+            host=HOST,
+            port=port,
+            # aiohttp calls this once the server is listening.
+            print=lambda *_: announce(
+                f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"
+            ),
+            # Open tabs never disconnect on their own, so do not wait long for them.
+            shutdown_timeout=SHUTDOWN_S,
+            handle_signals=False,
+        )
+        raise KeyboardInterrupt  # aiohttp caught the original one to shut down.

@@ -188,7 +188,7 @@ def test_benchmark_removes_its_keys_and_reports_partial_results_when_interrupted
     wait_until(lambda: kvctl("scan", "bench/", "--keys-only", "--limit", "1").text)
     process.send_signal(signal.SIGINT)
     out, err = process.communicate(timeout=DEADLINE_S)
-    assert process.returncode == 130
+    assert process.returncode == -signal.SIGINT
     assert json.loads(out)["errors"] == 0
     assert b"kvctl bench --cleanup" in err
     assert int(kvctl("bench", "--cleanup").text) == 200

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -87,14 +88,11 @@ def run():
 @pytest.mark.parametrize(
     "run", [INTERRUPT_IN_EXEC, INTERRUPT_IN_FINALIZER], ids=["string", "finalizer"]
 )
-def test_interrupt_always_exits_with_code_130(run: str, tmp_path: Path) -> None:
-    """Ctrl-C must result in exit code 130 regardless of the code that it interrupts.
-
-    By default, CPython dies of the signal if it arrives during `exec` of a string, and ignores the
-    signal if it arrives in a finalizer.
-    """
+def test_an_interrupted_command_dies_of_sigint(run: str, tmp_path: Path) -> None:
+    """By default, CPython ignores the signal if it arrives in a finalizer."""
     (tmp_path / "interrupted.py").write_text(
-        "import signal, time\n"
+        "import atexit, signal, time\n"
+        "atexit.register(print, 'cleaned up')\n"
         "from kvctl import __main__\n"
         "from kvctl.cli import app\n"
         f"{run}\n"
@@ -104,7 +102,8 @@ def test_interrupt_always_exits_with_code_130(run: str, tmp_path: Path) -> None:
     process = subprocess.run(
         [sys.executable, "-m", "interrupted"], cwd=tmp_path, capture_output=True, check=False
     )
-    assert (process.returncode, process.stderr) == (130, b"")
+    assert (process.returncode, process.stderr) == (-signal.SIGINT, b"")
+    assert process.stdout == b"cleaned up\n"
 
 
 INTERNAL_ERROR = "error: internal error: RuntimeError: Boom\n"

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import psutil
 import pytest
@@ -118,3 +118,15 @@ def test_a_terminated_run_prints_its_results_and_the_cleanup_command(
     wait_until(lambda: remove_keys(client, control.run_id) == 0)  # Writes may still be in flight.
     assert (summary["lost"], summary["unchecked"]) == (None, keys * clients)
     assert f"--cleanup --run-id {control.run_id:x}" in capfd.readouterr().err
+
+
+def test_a_background_run_with_several_clients_stops_on_sigterm(cluster: Cluster) -> None:
+    with ExitStack() as stack:
+        before = signal.signal(signal.SIGINT, signal.SIG_IGN)  # as in a job that `&` starts
+        stack.callback(signal.signal, signal.SIGINT, before)
+        process, control = stack.enter_context(running(cluster, "--clients 2 -o json"))
+        wait_until(control.is_measuring)
+        process.terminate()
+        assert process.wait(DEADLINE_S) == -signal.SIGTERM
+        assert json.load(process.stdout)["clients"] == 2
+    wait_until(lambda: remove_keys(cluster.client(), control.run_id) == 0)

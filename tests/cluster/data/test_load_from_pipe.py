@@ -32,7 +32,7 @@ def test_records_are_stored_while_the_pipe_stays_open(
         load.stdin.flush()
         wait_until(lambda: len(list(client.scan(prefix))) == 50)
         load.send_signal(signal.SIGINT)
-        assert load.wait(timeout=DEADLINE_S) == 130
+        assert load.wait(timeout=DEADLINE_S) == -signal.SIGINT
         assert json.loads(load.stdout.read())["loaded"] == 50
 
 

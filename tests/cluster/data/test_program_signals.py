@@ -122,7 +122,7 @@ def test_a_program_gets_one_signal_and_time_to_clean_up(start, values, command, 
             terminal.press(KEYS[number])
         else:
             terminal.process.send_signal(number)
-        assert terminal.wait_for_exit() == (130 if number == signal.SIGINT else -number)
+        assert terminal.wait_for_exit() == -number
         assert (tmp_path / "signals").read_text() == f"{number:d}\ncleaned\n"
         if sys.platform == "linux":  # macOS revokes a terminal when its session ends.
             assert terminal.settings == terminal.settings_before

@@ -17,6 +17,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode, NodeStartError
 from kvctl.extensions.cassandra.local.install import find_jars
 from kvctl.extensions.cassandra.local.requirements import check_driver, find_java
+from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command, CommandResult
 
 TIMEOUT_S = 180.0
@@ -76,7 +77,7 @@ def skip_without_cassandra() -> None:
     try:
         check_driver()
         find_java()
-    except NodeStartError as error:
+    except (NodeStartError, InvalidRequestError) as error:
         pytest.skip(error.message)
     if find_jars() is None:
         pytest.skip("Cassandra is not downloaded; run `kvctl up --engine cassandra` once")

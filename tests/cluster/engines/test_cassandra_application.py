@@ -48,7 +48,7 @@ def cluster(
         find_java(version)
         if find_jars(version) is None:
             pytest.skip(f"run `python -m kvctl.extensions.cassandra.local.install {version}` first")
-    except kvctl.NodeStartError as error:
+    except (kvctl.NodeStartError, kvctl.InvalidRequestError) as error:
         pytest.skip(error.message)
     schema = tmp_path_factory.mktemp("schema") / "shop.cql"
     schema.write_text(SCHEMA)

@@ -233,7 +233,7 @@ def test_a_workload_that_is_never_ready_ends_the_run(
 @pytest.mark.ci
 @pytest.mark.parametrize(
     ("ending", "code"),
-    [([script("false", exit=0), STOP], 1), ([WAIT | {"timeout": "0.1s"}], 7), ([STOP], 130)],
+    [([script("false", exit=0), STOP], 1), ([WAIT | {"timeout": "0.1s"}], 7), ([STOP], -2)],
     ids=["failure", "timeout", "interrupt"],
 )
 def test_no_process_fault_or_key_is_left(
@@ -254,7 +254,7 @@ def test_no_process_fault_or_key_is_left(
     ) as process:
         wait_until(lambda: Path("partitioned").exists() and Path("ready").exists())
         children = psutil.Process(process.pid).children(recursive=True)
-        if code == 130:
+        if code == -signal.SIGINT:
             process.send_signal(signal.SIGINT)
         else:
             Path("proceed").touch()

@@ -23,6 +23,7 @@ from kvctl.engine.reports import UP
 from kvctl.errors import NodeStartError
 from kvctl.extensions.cassandra.local.install import find_jars
 from kvctl.extensions.cassandra.local.requirements import check_driver, find_java
+from kvctl_node.errors import InvalidRequestError
 from tests.cluster.command_process import start_kvctl
 from tests.support.demos import DEMOS, in_batches, leftovers_in, play_concurrently
 from tests.support.waiting import DEADLINE_S
@@ -98,7 +99,7 @@ def test_only_cassandra_loses_a_concurrent_write(tmp_path: Path) -> None:
     try:
         check_driver()
         find_java()
-    except NodeStartError as error:
+    except (NodeStartError, InvalidRequestError) as error:
         pytest.skip(error.message)
     if find_jars() is None:
         pytest.skip("Cassandra is not downloaded; run `kvctl up --engine cassandra` once")
@@ -119,7 +120,7 @@ def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:
     assert len(leftovers_in(tmp_path)) > 4, "the cluster should be running at this point"
     process.send_signal(signal.SIGINT)
     _, err = process.communicate(timeout=DEADLINE_S)
-    assert (process.returncode, err) == (130, "")
+    assert (process.returncode, err) == (-signal.SIGINT, "")
     assert leftovers_in(tmp_path) == []
 
 

@@ -106,7 +106,7 @@ def test_a_timeout_is_inconclusive(three_nodes: Cluster, tmp_path: Path, line: s
     assert not three_nodes.faults()
 
 
-@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, -15)])
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, -2), (signal.SIGTERM, -15)])
 def test_a_signal_stops_the_program_and_heals(
     three_nodes: Cluster, tmp_path: Path, number: signal.Signals, code: int
 ) -> None:
@@ -136,7 +136,7 @@ def test_leaving_the_dashboard_stops_the_program_and_heals(
             terminal.press("y")
         else:
             terminal.process.terminate()
-        assert terminal.wait_for_exit() == 130
+        assert terminal.wait_for_exit() == -signal.SIGINT
     assert_nothing_is_left(three_nodes, tmp_path)
 
 

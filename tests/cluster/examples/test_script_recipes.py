@@ -316,13 +316,13 @@ def test_with_lock_is_not_held_by_a_background_child(script):
 
 
 @pytest.mark.ci
-def test_the_trap_stops_a_script_at_ctrl_c(script):
+def test_ctrl_c_stops_a_script(script):
     script.client.put(script.prefix, "kept")
     line = 'kvctl watch --initial -- "$1"; kvctl del -- "$1"'
     with script.start(script.prefix, line=line) as process:
         process.stdout.readline()
         os.killpg(process.pid, signal.SIGINT)
-        assert process.wait() == 130
+        assert process.wait() == -signal.SIGINT
     assert script.client.get(script.prefix).value == b"kept"
 
 

@@ -226,5 +226,5 @@ def test_foreground_cluster_stops_with_its_command(tmp_path: Path) -> None:
         assert command.stdout.readline() == "ready\n"
         assert process_count(tmp_path / "clusters" / "shop") == 1
         command.terminate()
-        assert command.wait(DEADLINE_S) == 130
+        assert command.wait(DEADLINE_S) == -signal.SIGINT
     assert process_count(tmp_path / "clusters" / "shop") == 0

@@ -12,6 +12,7 @@ import sys
 import pytest
 
 from kvctl.dashboard.web import launch, origin_policy
+from kvctl_node.errors import InvalidRequestError
 from tests.support.ports import free_ports
 from tests.support.waiting import DEADLINE_S
 
@@ -65,7 +66,7 @@ def test_missing_textual_serve_is_reported_with_an_install_hint(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(launch, "find_spec", lambda _: None)
-    with pytest.raises(launch.WebServerError) as caught:
+    with pytest.raises(InvalidRequestError) as caught:
         launch.serve("true", port=8765, title="kvctl", announce=print)
     assert "'textual-serve>=" in caught.value.hint
 
@@ -82,8 +83,8 @@ def test_port_in_use_is_reported_before_serving() -> None:
 
 BUSY_TAB = """
 import os, sys
-from kvctl.dashboard.web.launch import end_without_server
-end_without_server()
+from kvctl.dashboard.web.launch import exit_with_server
+exit_with_server()
 os.write(1, b"busy")
 os.set_blocking(2, True)
 while True:
@@ -141,7 +142,7 @@ def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
             await tab.send_json(["ping", 1])
             assert await tab.receive_json() == ["pong", 1]
             server.send_signal(signal.SIGINT)
-            await asyncio.to_thread(server.wait, DEADLINE_S)
+            assert await asyncio.to_thread(server.wait, DEADLINE_S) == -signal.SIGINT
 
     assert server.stdout
     try:

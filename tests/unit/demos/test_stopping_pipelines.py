@@ -31,7 +31,7 @@ except KeyboardInterrupt:
     time.sleep(0.1)
     print(sys.argv[1])
 """,
-    # Like kvctl, it exits with code 130 instead of dying of the signal. It ends with `keys`.
+    # It exits with code 130 instead of dying of the signal. It ends with `keys`.
     "put": """
 try:
     print("up", flush=True)

@@ -16,6 +16,7 @@ from kvctl.extensions.cassandra.local.install import DEFAULT_VERSION
 from kvctl.extensions.cassandra.local.settings import INITIAL_HEAP_MB, Settings, chosen_heap_mb
 from kvctl.text.install_hints import extra_hint
 from kvctl.text.plural import pluralize
+from kvctl_node.errors import InvalidRequestError
 
 JAVA_VERSIONS = {"4.1": (11,), "5.0": (11, 17)}
 """The Java releases that kvctl runs each series of Cassandra on."""
@@ -24,9 +25,9 @@ _OFF_HEAP_MB = 330
 
 
 def check_driver() -> None:
-    """Raise `NodeStartError` if the Python driver for Cassandra is not installed."""
+    """Raise `InvalidRequestError` if the Python driver for Cassandra is not installed."""
     if find_spec("cassandra") is None:
-        raise NodeStartError(
+        raise InvalidRequestError(
             "the Cassandra engine needs the cassandra-driver package",
             hint=extra_hint("targets"),
         )

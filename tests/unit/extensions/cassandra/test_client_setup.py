@@ -12,7 +12,6 @@ pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 from cassandra import InvalidRequest, OperationTimedOut
 
 from kvctl.client.operations import PUT
-from kvctl.errors import NodeStartError
 from kvctl.extensions.cassandra.client import CassandraClient
 from kvctl.extensions.cassandra.connection import Connection
 from kvctl.extensions.cassandra.engine import CassandraEngine
@@ -103,6 +102,6 @@ def test_a_local_cluster_adds_its_defaults_to_the_options_of_a_client(
 
 def test_a_missing_driver_is_reported_with_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(requirements, "find_spec", lambda _: None)
-    with pytest.raises(NodeStartError) as raised:
+    with pytest.raises(InvalidRequestError) as raised:
         requirements.check_driver()
     assert raised.value.hint == extra_hint("targets")
