@@ -249,16 +249,11 @@ def _toml_table(config: pytest.Config) -> dict[str, Any]:
     import tomllib  # noqa: PLC0415 - only for projects with a TOML file
 
     document = tomllib.loads(path.read_text(encoding="utf-8"))
-    settings = document.get("pytest", {})
-    if path.name not in ("pytest.toml", ".pytest.toml"):
+    if path.name in ("pytest.toml", ".pytest.toml"):
+        settings = document.get("pytest", {})
+    else:
         table = document.get("tool", {}).get("pytest", {})
-        standard = table.get("ini_options", table)
-        # pytest ignores a top-level `[pytest]` table in this file, but kvctl up to 0.8.0 read it.
-        # That table therefore still applies, unless the standard one has a kvctl setting.
-        has_kvctl_setting = any(key.startswith("kvctl_") for key in standard)
-        if has_kvctl_setting or not isinstance(settings, dict):
-            settings = standard
-        settings = settings.get("ini_options", settings)
+        settings = table.get("ini_options", table)
     overridden = {item.partition("=")[0] for item in config.getoption("override_ini") or ()}
     return {key: value for key, value in settings.items() if key not in overridden}
 

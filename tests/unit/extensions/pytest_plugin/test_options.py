@@ -89,6 +89,6 @@ def test_a_table_that_pytest_ignores_has_no_effect(load) -> None:
     assert (values["nodes"], values.get("r")) == (3, None)
 
 
-def test_a_misplaced_table_applies_if_it_has_the_only_settings(load) -> None:
+def test_a_misplaced_table_has_no_effect_even_if_it_has_the_only_settings(load) -> None:
     text = "[pytest]\nkvctl_nodes = 7\n[tool.pytest.ini_options]\nxfail_strict = true"
-    assert load("pyproject.toml", text)["nodes"] == 7
+    assert "nodes" not in load("pyproject.toml", text)
