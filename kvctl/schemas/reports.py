@@ -156,7 +156,7 @@ class VerdictDocument(Document, kw_only=True):
     """Violations of the guarantees that the store is expected to provide."""
     guarantees: list[JudgementDocument]
     unchecked: list[str]
-    """Guarantees in `--demand` that were not checked because they do not apply to the workload."""
+    """Demanded guarantees that do not apply to a recorded history. Empty if it is valid."""
 
 
 class DemoDocument(Document):

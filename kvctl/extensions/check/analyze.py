@@ -46,8 +46,8 @@ def check(
             `counter` or `append`.
         promised: The required guarantees, as one name or a collection of names (see `Guarantee`).
             The default is linearizability and every other guarantee that the history exercises.
-            A guarantee that has no checker for this workload or history does not affect the result,
-            and is listed in `Verdict.unchecked`.
+            A guarantee that has no checker for this workload or history is listed in
+            `Verdict.unchecked`, and makes the result `unknown` unless another one was violated.
         states_max: The maximum number of states that the linearizability search visits across all
             keys, not counting keys that need at most 10 states per operation. If the search reaches
             this limit without finding a violation, its result is `unknown`.
@@ -89,6 +89,8 @@ def run_checkers(history: History, workload: str, *, states_max: int = STATES_MA
         Subhistory(model, key, operations) for key, operations in history.by_key.items()
     ]
     by_value = _check_elements(subhistories) if model.has_elements else check_counters(subhistories)
+    if model.allows_resurrection:
+        by_value = [finding for finding in by_value if finding.guarantee is not Guarantee.DELETES]
     findings = [
         *(_require_final_reads(finding, subhistories) for finding in by_value),
         check_convergence(history, subhistories),
@@ -132,8 +134,6 @@ def _check_elements(subhistories: Sequence[Subhistory]) -> list[Finding]:
         *check_sessions(subhistories),
         check_siblings(subhistories),
     ]
-    if subhistories and subhistories[0].model.allows_resurrection:
-        findings = [finding for finding in findings if finding.guarantee is not Guarantee.DELETES]
     duplicated = [subhistory for subhistory in subhistories if subhistory.duplicate is not None]
     if not duplicated:
         return findings

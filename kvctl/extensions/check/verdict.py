@@ -2,7 +2,8 @@
 
 A run is invalid if it violated a required guarantee. Other guarantees are checked and reported, but
 do not affect the verdict. A run that proves nothing is unknown, never valid: it had no operations,
-none was acknowledged, a fault had no effect, or a checker gave up.
+none was acknowledged, a kind of operation kept failing, a fault had no effect, or a required
+guarantee was not checked in full.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple
 
 from kvctl.extensions.check.guarantees import Guarantee
 from kvctl.extensions.check.history.history import History
@@ -20,6 +21,8 @@ from kvctl.extensions.check.history.operation import Fault, Operation, Outcome
 VIOLATIONS_MAX = 20
 """The maximum number of violations stored for each guarantee. All violations are counted."""
 SUMMARY_VIOLATIONS_MAX = 3
+FUTILE_ATTEMPTS_MIN = 20
+"""A kind of operation was not tested if it failed this often, and never succeeded."""
 
 
 class Result(StrEnum):
@@ -104,10 +107,11 @@ class Verdict(NamedTuple):
     """`INVALID` if a required guarantee was violated, and `VALID` if all of them held.
 
     The result is `UNKNOWN` if the history proves nothing: no operation was acknowledged, a kind of
-    fault had no effect, or a required guarantee was not exercised or could not be fully checked.
+    operation kept failing, a kind of fault had no effect, or a required guarantee was not exercised
+    or could not be fully checked.
     """
     why: str
-    """A one-sentence explanation of the result, which also names any `unchecked` guarantees."""
+    """A one-sentence explanation of the result."""
     findings: tuple[Finding, ...]
     """A finding for each guarantee that was checked, whether or not it was required."""
     promised: frozenset[Guarantee]
@@ -119,12 +123,9 @@ class Verdict(NamedTuple):
 
     @property
     def unchecked(self) -> tuple[Guarantee, ...]:
-        """The demanded guarantees that were not checked, because they do not apply to the workload.
-
-        They are not in `promised`, and do not affect the result.
-        """
-        # Not a field, so that a verdict still unpacks into six values.
-        return getattr(self, "_unchecked", ())
+        """The required guarantees that do not apply to the history, which cannot then be valid."""
+        checked = {finding.guarantee for finding in self.findings}
+        return tuple(name for name in Guarantee if name in self.promised - checked)
 
     @property
     def violations(self) -> tuple[Violation, ...]:
@@ -162,19 +163,6 @@ class Verdict(NamedTuple):
         }
 
 
-class _PartialVerdict(Verdict):
-    """A verdict that does not cover every demanded guarantee."""
-
-    _unchecked: tuple[Guarantee, ...]
-
-    def _replace(self, /, **changes: Any) -> Self:
-        verdict = super()._replace(**changes)
-        verdict._unchecked = self._unchecked
-        return verdict
-
-    __replace__ = _replace  # for `copy.replace`
-
-
 def summary_lines(verdict: Verdict) -> Iterator[str]:
     """Yield the lines of a text summary: the result, the counts and the first violations."""
     yield f"{verdict.result}: {verdict.why}"
@@ -202,20 +190,11 @@ def unknown_reasons(verdict: Verdict) -> Iterator[str]:
         yield f"{_join_names(names)} {'is' if len(names) == 1 else 'are'} unknown: {reason}"
 
 
-def coverage_warnings(history: History) -> Iterator[str]:
-    """Describe the faults and the kinds of operation that a run attempted but did not test."""
+def fault_errors(history: History) -> Iterator[str]:
+    """Describe the faults that a run could not inject or heal as planned."""
     yield from dict.fromkeys(
         f"{fault.kind} fault: {fault.error}" for fault in history.faults if fault.error
     )
-    succeeded = {op.f for op in history.operations if op.outcome is Outcome.OK and not op.final}
-    errors_by_kind: defaultdict[str, Counter[str | None]] = defaultdict(Counter)
-    for op in history.operations:
-        if op.f not in succeeded and not op.final:
-            errors_by_kind[op.f][op.error] += 1
-    for kind, errors in errors_by_kind.items():
-        [(error, _)] = errors.most_common(1)
-        reason = f"; most common error: {error}" if error else ""
-        yield f"no {kind} operation succeeded ({errors.total():,} attempted){reason}"
 
 
 def result_labels(verdict: Verdict) -> dict[str, str]:
@@ -267,21 +246,13 @@ def build_verdict(
     demanded: Collection[Guarantee] = (),
     offered: Collection[Guarantee] = (),
 ) -> Verdict:
-    """Return the verdict on the `demanded` and `offered` guarantees that have a finding.
-
-    The verdict names a demanded guarantee that has none, because the user expects it to be checked.
-    """
-    required = [finding for finding in findings if finding.guarantee in {*demanded, *offered}]
-    promised = frozenset(finding.guarantee for finding in required)
-    unchecked = tuple(name for name in Guarantee if name in demanded and name not in promised)
-    result, why = _decide(history, required, is_partial=bool(unchecked))
-    if unchecked:
-        verb, reason = ("was", "it does") if len(unchecked) == 1 else ("were", "they do")
-        why = (
-            f"{why.removesuffix('.')}; {_join_names(unchecked)} {verb} not checked, because "
-            f"{reason} not apply to this workload."
-        )
-    verdict = Verdict(
+    """Return the verdict on all `demanded` guarantees, and the `offered` ones with a finding."""
+    checked = {finding.guarantee for finding in findings}
+    promised = frozenset({*demanded, *checked.intersection(offered)})
+    required = [finding for finding in findings if finding.guarantee in promised]
+    required += [Finding(name) for name in Guarantee if name in promised - checked]
+    result, why = _decide(history, required)
+    return Verdict(
         result=result,
         why=why,
         findings=tuple(findings),
@@ -289,16 +260,9 @@ def build_verdict(
         operations={str(outcome): history.count(outcome) for outcome in Outcome},
         faults=history.faults,
     )
-    if not unchecked:
-        return verdict
-    partial = _PartialVerdict(*verdict)
-    partial._unchecked = unchecked
-    return partial
 
 
-def _decide(
-    history: History, findings: Sequence[Finding], *, is_partial: bool
-) -> tuple[Result, str]:
+def _decide(history: History, findings: Sequence[Finding]) -> tuple[Result, str]:
     violated = [finding for finding in findings if finding.result is Result.INVALID]
     if violated:
         return (
@@ -309,6 +273,8 @@ def _decide(
         return Result.UNKNOWN, "The history contains no operations."
     if all(op.final or op.outcome is not Outcome.OK for op in history.operations):
         return Result.UNKNOWN, "No operation was acknowledged."
+    if futile := _describe_futile_operations(history):
+        return Result.UNKNOWN, futile
     ineffective = [kind for kind, hits in hits_by_kind(history.faults).items() if not hits]
     if ineffective:
         errors = [
@@ -326,5 +292,21 @@ def _decide(
         untested = ", ".join(unexercised) or "a required guarantee"
         return Result.UNKNOWN, f"The history contains no operations that test {untested}."
     held = ", ".join(str(finding.guarantee) for finding in findings)
-    subject = "The checked guarantees" if is_partial else "All required guarantees"
-    return Result.VALID, f"{subject} held: {held}."
+    return Result.VALID, f"All required guarantees held: {held}."
+
+
+def _describe_futile_operations(history: History) -> str:
+    """Return a sentence about a kind of operation that the store never executed, or ""."""
+    workload = [op for op in history.operations if not op.final]
+    # A compare-and-set that reports the current value has been executed, even if it failed.
+    executed = {op.f for op in workload if op.outcome is Outcome.OK or op.found is not None}
+    errors_by_kind: defaultdict[str, Counter[str | None]] = defaultdict(Counter)
+    for op in workload:
+        if op.f not in executed:
+            errors_by_kind[op.f][op.error] += 1
+    for kind, errors in errors_by_kind.items():
+        if errors.total() >= FUTILE_ATTEMPTS_MIN:
+            [(error, _)] = errors.most_common(1)
+            reason = f"; most common error: {error.rstrip('.')}" if error else ""
+            return f"No {kind} operation succeeded ({errors.total():,} attempted){reason}."
+    return ""

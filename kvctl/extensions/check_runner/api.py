@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from kvctl.extensions.check.verdict import Verdict, coverage_warnings
+from kvctl.extensions.check.verdict import Verdict, fault_errors
 from kvctl.extensions.check_runner.options import Plan, default_workload
 from kvctl.extensions.check_runner.runner import checked_run, log
 from kvctl.extensions.targets.fault_schedule import parse_fault_kinds
@@ -37,7 +37,7 @@ def check_cluster(
         **options,
     )
     with checked_run(plan, cluster=cluster, home=home, out=out) as run:
-        for warning in coverage_warnings(run.history):
+        for warning in fault_errors(run.history):
             log.warning(warning)
         if out is not None and run.directory is not None:
             run.write_history()

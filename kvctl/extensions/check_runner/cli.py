@@ -44,7 +44,7 @@ from kvctl.extensions.check.guarantees import GUARANTEES, Guarantee
 from kvctl.extensions.check.history.formats import read_content
 from kvctl.extensions.check.verdict import (
     build_verdict,
-    coverage_warnings,
+    fault_errors,
     result_labels,
     summary_lines,
     tolerated_note,
@@ -173,29 +173,17 @@ def check(
         check_directory_path(out, "pass a directory to --out; kvctl creates it if necessary")
     for recorded in filter(None, (replay, analyse)):
         check_directory_path(recorded, "pass a directory created by `kvctl check --out`")
-    if any((replay, analyse, import_)) and (
-        new != NewRunOptions() or (replay and (workload or demand))
-    ):
+    has_new_options = any(run.raw_values(option.name) for option in group_parameters(NewRunOptions))
+    if any((replay, analyse, import_)) and (has_new_options or (replay and (workload or demand))):
         raise InvalidRequestError(
             "cannot change the workload, faults or other settings of a recorded run",
             hint="remove the extra options, or start a new run without --replay, --analyse "
             "or --import",
         )
-    _warn_about_ignored(run, new, is_recorded=any((replay, analyse, import_)))
     if analyse is not None or import_ is not None:
         return _check_recorded(run, analyse, import_, workload, demand, out, edn=edn)
     plan = RunDirectory(replay).read_plan() if replay else _build_plan(run, new, workload, demand)
     return _run(run, plan, out, edn=edn)
-
-
-def _warn_about_ignored(run: Invocation, new: NewRunOptions, *, is_recorded: bool) -> None:
-    """Warn about options that would be rejected if they did not have their default values."""
-    for option in group_parameters(NewRunOptions):
-        if run.raw_values(option.name) and getattr(new, option.name) == option.default:
-            if is_recorded:
-                run.out.warn(f"{option} has no effect on a recorded run")
-            elif option.name == "nodes" and (run.options.cluster or new.target):
-                run.out.warn(f"{option} has no effect with -c or --target")
 
 
 def _build_plan(
@@ -206,7 +194,7 @@ def _build_plan(
     if cluster is not None and target:
         raise InvalidRequestError("-c and --target cannot be used together")
     is_temporary = cluster is None and not target
-    if not is_temporary and (new.nodes, new.mode) != (DEFAULT_NODES, None):
+    if not is_temporary and (run.raw_values("nodes") or new.mode):
         raise InvalidRequestError("--nodes and --mode cannot be used with -c or --target")
     # An engine without cluster-wide quorum settings takes them with each request.
     is_per_request = (
@@ -393,9 +381,7 @@ def show_verdict(run: Invocation, history: History, verdict: Verdict) -> ExitCod
         run.out.note(f"note: {reason}")
     for line in summary_lines(verdict):
         run.out.note(line)
-    for name in verdict.unchecked:
-        run.out.warn(f"{name} was not checked: it does not apply to this workload")
-    for warning in coverage_warnings(history):
+    for warning in fault_errors(history):
         run.out.warn(warning)
     return EXIT_CODES[verdict.result]
 

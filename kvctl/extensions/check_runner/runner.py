@@ -21,7 +21,7 @@ from kvctl.errors import (
     UndecidedError,
     WaitTimeoutError,
 )
-from kvctl.extensions.check.analyze import check, parse_guarantee, run_checkers
+from kvctl.extensions.check.analyze import parse_guarantee, run_checkers
 from kvctl.extensions.check.guarantees import Guarantee
 from kvctl.extensions.check.history.history import History
 from kvctl.extensions.check.history.recorder import HistoryRecorder
@@ -36,6 +36,7 @@ from kvctl.extensions.targets.target import RequestOptions, Target, TargetSource
 from kvctl.paths import home_directory
 from kvctl.schemas.history import HistoryLine
 from kvctl.text.store_url import parse_url
+from kvctl_node.errors import InvalidRequestError
 
 log = logging.getLogger(__name__)
 
@@ -95,7 +96,7 @@ def checked_run(
     plan is invalid, and `OutputError` if `out` is not writable. Errors from the target propagate.
     """
     model = get_workload(plan.workload).model
-    required = frozenset(parse_guarantee(name) for name in plan.demand)
+    required = _demanded_guarantees(plan, model)
     always = frozenset({Guarantee.LINEARIZABILITY} if plan.linearizable else ())
     if plan.target:
         parse_url(plan.target)  # Never save an invalid URL, in which a password could be anywhere.
@@ -125,6 +126,19 @@ def checked_run(
         if directory is None and verdict.result is not Result.VALID:
             directory = _new_directory(plan)
         yield CheckedRun(plan, history, verdict, directory, is_recorded)
+
+
+def _demanded_guarantees(plan: Plan, model: str) -> frozenset[Guarantee]:
+    """Parse the plan's demands. Raise `InvalidRequestError` if the run could not check one."""
+    demanded = [parse_guarantee(name) for name in plan.demand]
+    checkable = [finding.guarantee for finding in run_checkers(History([]), model)]
+    for guarantee in demanded:
+        if guarantee not in checkable:
+            raise InvalidRequestError(
+                f"the {plan.workload} workload cannot check {guarantee}",
+                hint=f"demand only guarantees that it checks: {', '.join(checkable)}",
+            )
+    return frozenset(demanded)
 
 
 @contextmanager
@@ -249,12 +263,8 @@ class ViolationMonitor:
             if line.key is not None:
                 self._by_key.setdefault(line.key, []).append(line)
         for key in {line.key for line in new_lines} - {None}:
-            verdict = check(
-                History(self._by_key[key]), self._model, promised=self._promised, states_max=0
-            )
+            findings = run_checkers(History(self._by_key[key]), self._model, states_max=0)
             self._violations[key] = sum(
-                finding.violated
-                for finding in verdict.findings
-                if finding.guarantee in self._promised
+                finding.violated for finding in findings if finding.guarantee in self._promised
             )
         return sum(self._violations.values())

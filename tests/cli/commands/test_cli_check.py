@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import pickle
 import re
 import signal
 import sys
@@ -137,20 +136,17 @@ def test_the_reason_for_an_unknown_guarantee_is_printed(kvctl: Command) -> None:
     assert (outcome.code, outcome.stderr.count("written twice")) == (0, 1)
 
 
-@pytest.mark.parametrize("last", ["fail", "ok"])
-def test_a_kind_of_operation_that_always_failed_gets_a_warning(last: str, kvctl: Command) -> None:
+@pytest.mark.parametrize(
+    ("count", "last", "code"), [(20, "fail", 7), (20, "ok", 0), (19, "fail", 0)]
+)
+def test_a_kind_of_operation_that_kept_failing_makes_the_verdict_unknown(
+    count: int, last: str, code: int, kvctl: Command
+) -> None:
     cas = {"f": "cas", "value": [1, 2], "type": "fail", "error": "NOPERM"}
-    history = history_of(
-        {"f": "write", "value": 1}, {"f": "read", "value": 1}, cas, cas | {"type": last}
-    )
+    attempts = [*[cas] * (count - 1), cas | {"type": last}]
+    history = history_of({"f": "write", "value": 1}, {"f": "read", "value": 1}, *attempts)
     outcome = kvctl("check", "--import", "-", stdin=history)
-    assert (outcome.code, "NOPERM" in outcome.stderr) == (0, last == "fail")
-
-
-def test_copies_of_a_verdict_keep_its_unchecked_guarantees() -> None:
-    verdict = check(make_history(*STALE), "register", promised=["recency", "serializability"])
-    for clone in (verdict._replace(why=""), pickle.loads(pickle.dumps(verdict))):
-        assert clone.unchecked == ("serializability",)
+    assert (outcome.code, "NOPERM" in outcome.stderr) == (code, code == 7)
 
 
 def test_the_table_explains_a_violation_that_does_not_affect_the_verdict(
@@ -175,20 +171,33 @@ def test_piped_and_json_results_are_not_annotated(kvctl: Command, recorded: Path
     assert {row["name"]: row["result"] for row in guarantees}["linearizability"] == "invalid"
 
 
-def test_inapplicable_demanded_guarantee_is_reported(kvctl: Command, recorded: Path) -> None:
-    outcome = kvctl("check", "--analyse", str(recorded), "--demand", "refusals,serializability")
-    assert outcome.code == 0
-    assert "serializability was not checked" in outcome.stderr
-    assert "refusals was not checked" not in outcome.stderr
+@pytest.mark.parametrize(
+    ("workload", "guarantee"),
+    [("register", "serializability"), ("cart", "deletes"), ("crdt-counter", "siblings")],
+)
+def test_a_demand_that_the_workload_cannot_check_is_refused_before_the_run(
+    workload: str, guarantee: str, kvctl: Command, tmp_path: Path
+) -> None:
+    options = "--time", "1s", "-n", "1", "--faults", "none", "--out", str(tmp_path / "run")
+    outcome = kvctl("check", workload, "--demand", f"durability,{guarantee}", *options)
+    assert (outcome.code, outcome.stdout) == (2, b"")
+    assert f"cannot check {guarantee}" in outcome.stderr
+    assert not (tmp_path / "run").exists()
 
 
-def test_the_verdict_names_an_unchecked_demand_also_when_it_is_analyzed_again(
+def test_an_unchecked_demand_does_not_hide_a_violation(kvctl: Command, recorded: Path) -> None:
+    assert (
+        kvctl("check", "--analyse", str(recorded), "--demand", "recency,serializability").code == 1
+    )
+
+
+def test_an_unchecked_demand_makes_a_recorded_run_unknown_also_when_it_is_analyzed_again(
     kvctl: Command, recorded: Path
 ) -> None:
     arguments = ("check", "--analyse", str(recorded), "-o", "json")
     assert kvctl(*arguments).document["unchecked"] == []
     outcome = kvctl(*arguments, "--demand", "refusals,serializability")
-    assert (outcome.code, outcome.document["unchecked"]) == (0, ["serializability"])
+    assert (outcome.code, outcome.document["unchecked"]) == (7, ["serializability"])
     assert "serializability" in outcome.document["why"]
     (recorded / "verdict.json").write_bytes(outcome.stdout)
     assert kvctl(*arguments).document == outcome.document
@@ -229,6 +238,7 @@ def test_replay_and_analyse_reject_options_for_a_new_run(
         (("-c", "test", "--target", "etcd://localhost:1"), "cannot be used together"),
         (("-c", "test", "--mode", "strict"), "--mode cannot be used with -c"),
         (("--target", "etcd://localhost:1", "-r", "1"), "etcd targets do not support"),
+        (("-c", "test", "--nodes", "5"), "--mode cannot be used with -c"),
         (("--level", "each"), "--level requires --target"),
         (("--edn",), "--edn requires --out DIR"),
         (("--edn", "--import", "x.edn"), "--edn requires --out DIR"),

@@ -77,8 +77,8 @@ def test_a_watch_with_a_timeout_points_to_for(kvctl, monkeypatch):
     assert "use --for" in kvctl("watch", "--timeout", "1s").stderr
 
 
-def test_an_ignored_option_is_reported_even_with_its_default_value(kvctl, home):
-    assert "--clients has no effect" in kvctl("check", "--replay", str(home), "--clients=8").stderr
+def test_an_ignored_option_is_rejected_even_with_its_default_value(kvctl, home):
+    assert "cannot change" in kvctl("check", "--replay", str(home), "--clients=8").stderr
 
 
 @pytest.mark.parametrize(

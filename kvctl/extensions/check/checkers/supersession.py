@@ -11,6 +11,9 @@ A put without a causal context does not name what it superseded: it replaced wha
 change invoked before that put completed (the `horizon`) may therefore have been superseded.
 Ambiguity is always resolved in the store's favor, so every reported violation is certain.
 
+A removal from a set certainly supersedes its element only if the addition had been acknowledged, or
+a read had returned the element, before the removal began. If the two overlap, either may win.
+
 A delete has no element of its own. An empty result or a tombstone among the siblings may come from
 any delete that had been invoked. The relation is that of version vectors (Dynamo, SOSP 2007,
 section 4.4), but uses values instead of clocks so that it also works for stores without clocks.
@@ -18,6 +21,7 @@ section 4.4), but uses values instead of clocks so that it also works for stores
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
@@ -80,13 +84,34 @@ class Subhistory:
             if change.element is not None:
                 self.by_element[change.element] = change
         self._removals = [change for change in self.changes if change.element is None]
+        self._uncertain: set[int] = set()
+        """The invocations of the removals from a set that may have found nothing to remove."""
+        if model.has_invisible_removals:
+            self._order_removals()
         self._acknowledged = [
             change
             for change in self.changes
             if change.operation.outcome is Outcome.OK
             and (change.element is not None or not model.allows_resurrection)
+            and change.operation.invoked not in self._uncertain
         ]
         self._acknowledged_invoked = [change.operation.invoked for change in self._acknowledged]
+
+    def _order_removals(self) -> None:
+        """Find the uncertain removals, and discard those that ended before their addition began."""
+        present_at: dict[Hashable, int] = {}
+        for op in self.operations:
+            if op.completed is not None and op.f != "remove":
+                for element in self.model.elements(op) if self.model.is_read(op) else (op.value,):
+                    present_at[element] = min(op.completed, present_at.get(element, op.completed))
+        possible = []
+        for change in self._removals:
+            removal, addition = change.operation, self.by_element.get(change.operation.value)
+            if present_at.get(removal.value, math.inf) > removal.invoked:
+                self._uncertain.add(removal.invoked)
+            if addition is None or not removal.precedes(addition.operation):
+                possible.append(change)
+        self._removals = possible
 
     def _add_failed_condition(self, cas: Operation, found: Hashable) -> None:
         if found == cas.value[0]:
@@ -151,7 +176,8 @@ class Subhistory:
     def superseded_by(self, change: ElementChange) -> set[Hashable]:
         """Return the elements that `change` certainly superseded, directly or transitively."""
         superseded: set[Hashable] = set()
-        pending = list(change.supersedes or ())
+        is_certain = change.operation.invoked not in self._uncertain
+        pending = list(change.supersedes or ()) if is_certain else []
         while pending:
             element = pending.pop()
             if element is not None and element not in superseded:

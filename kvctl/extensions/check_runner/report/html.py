@@ -11,7 +11,7 @@ from kvctl.extensions.check.guarantees import GUARANTEES
 from kvctl.extensions.check.history.history import History
 from kvctl.extensions.check.verdict import (
     Verdict,
-    coverage_warnings,
+    fault_errors,
     result_labels,
     tolerated_note,
     unknown_reasons,
@@ -43,7 +43,7 @@ def render_report(
         definitions=GUARANTEES,
         results=result_labels(verdict),
         tolerated_note=tolerated_note(verdict),
-        caveats=[*unknown_reasons(verdict), *coverage_warnings(history)],
+        caveats=[*unknown_reasons(verdict), *fault_errors(history)],
         plot=plot_run(history),
         faults=verdict.faults,
         has_replicas=any(op.replicas for op in history.operations),

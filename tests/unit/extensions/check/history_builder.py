@@ -151,8 +151,8 @@ class SingleCopyStore:
         f = self._rng.choice(WRITE_OPERATIONS[self._workload])
         self._written += 1
         if f == "remove":
-            # As in the real workloads, a removal never races with the addition of its element.
-            added = [line.value for line in self._lines if (line.f, line.type) == ("add", "ok")]
+            # The addition may be in flight, or have failed.
+            added = [line.value for line in self._lines if line.f == "add"][-6:]
             return (f, self._rng.choice(added)) if added else ("read", None)
         if self._workload == "counter":
             return f, self._rng.randint(1, 5)

@@ -181,3 +181,26 @@ def test_removed_element_must_not_return_to_a_crdt_set(
     history = make_history(*sequential(f"0 add a | 0 add b | 0 {removal} a | 1 read {final} final"))
     assert check_result(history, guarantee, "crdt-set") is result
     assert check_result(history, Guarantee.RECENCY, "cart") is Result.VALID
+
+
+OVERLAPPING = ("0 invoke add a", "1 invoke remove a", "1 ok remove a", "0 ok add a")
+OBSERVED = (OVERLAPPING[0], *sequential("2 read [a]"), *OVERLAPPING[1:])
+
+
+@pytest.mark.parametrize(
+    ("lines", "final", "violated"),
+    [
+        (OVERLAPPING, "[a]", set()),
+        (OVERLAPPING, "[]", set()),
+        (sequential("0 info add a | 1 remove a"), "[a]", set()),
+        (sequential("1 remove a | 0 add a"), "[a]", set()),
+        (sequential("1 remove a | 0 add a"), "[]", {"durability", "recency"}),
+        (OBSERVED, "[a]", {"durability", "recency", "deletes"}),
+    ],
+)
+def test_a_removal_must_win_only_if_it_followed_the_addition(
+    lines: tuple[str, ...], final: str, violated: set[str]
+) -> None:
+    history = make_history(*lines, *sequential(f"3 read {final} final"))
+    verdict = check(history, "crdt-set", promised=["durability", "recency", "deletes"])
+    assert {violation.guarantee for violation in verdict.violations} == violated

@@ -13,8 +13,9 @@ import pytest
 
 from kvctl.errors import WaitTimeoutError
 from kvctl.extensions.check import Guarantee, History, Result, check
+from kvctl.extensions.check.analyze import run_checkers
 from kvctl.extensions.check.history.recorder import HistoryRecorder
-from kvctl.extensions.check.verdict import Verdict
+from kvctl.extensions.check.verdict import Verdict, build_verdict
 from kvctl.extensions.check_runner import run_phases as trial
 from kvctl.extensions.check_runner.nemesis import Nemesis
 from kvctl.extensions.check_runner.options import Plan
@@ -58,7 +59,8 @@ def run_and_check(target: MemoryTarget, workload: str, **options: Any) -> tuple[
     recorder = HistoryRecorder()
     run_trial(target, recorder, workload=workload, **options)
     history = History(recorder.lines)
-    return history, check(history, WORKLOADS[workload].model, promised=target.guarantees)
+    findings = run_checkers(history, WORKLOADS[workload].model)
+    return history, build_verdict(history, findings, offered=target.guarantees)
 
 
 @pytest.mark.ci
