@@ -122,6 +122,7 @@ def brief_inconsistency(sim, fixed):
     sim.run(transfer, audit)
 
 
+expired_between_reads.options = {"pause_s_max": 300}
 brief_inconsistency.options = {"faults": []}
 PROGRAMS = {
     program.__name__: program

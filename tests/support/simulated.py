@@ -9,6 +9,8 @@ def write(client):
 
 def simulate(*functions, runs=1, **options):
     """Run the functions, and return the outcomes of every execution."""
+    if runs == 1:
+        options.setdefault("faults", [])  # The first run has none.
     outcomes = []
     kvctl.simulate(runs=runs, **options)(lambda sim: outcomes.extend(sim.run(*functions)))()
     return outcomes

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Generator
 
 import pytest
 
-from kvctl.extensions.simulate.notes import OUTPUT_HEADING, collected_coverage, collected_notes
+from kvctl.extensions.simulate.notes import (
+    OUTPUT_HEADING,
+    Coverage,
+    collected_coverage,
+    collected_notes,
+)
 
 EARLIER_LINES_MAX = 10
 """Output before the reported run is kept if it is no longer than this."""
 
 
 class SimulationReport:
-    """A plugin that shows the notes in pytest's summary, and with `-v`, what each search covered.
+    """A plugin that shows the notes and the coverage in pytest's summary.
 
     Both are attached to test reports, so that pytest-xdist passes them on from its workers.
     """
@@ -22,8 +28,10 @@ class SimulationReport:
         self._pending: list[str] = []
         self._notes: dict[tuple[str, str], list[str]] = {}
         """The IDs of the tests that have a note, by test function and note."""
-        self._pending_coverage: list[str] = []
+        self._pending_coverage: list[Coverage] = []
         self._coverage: list[str] = []
+        self._untried: Counter[str] = Counter()
+        """The number of passing searches that did not try each fault."""
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self) -> Generator[None, object, object]:
@@ -42,7 +50,7 @@ class SimulationReport:
             vars(report)["kvctl_notes"] = list(self._pending)
             self._pending.clear()
         if self._pending_coverage:
-            vars(report)["kvctl_coverage"] = list(self._pending_coverage)
+            vars(report)["kvctl_coverage"] = list(map(tuple, self._pending_coverage))
             self._pending_coverage.clear()
         if report.failed and item.config.getoption("verbose", 0) < 2:
             report.sections = [(title, _last_run(text)) for title, text in report.sections]
@@ -54,8 +62,10 @@ class SimulationReport:
         function = f"{path}::{name.partition('[')[0]}"
         for note in getattr(report, "kvctl_notes", ()):
             self._notes.setdefault((function, note), []).append(report.nodeid)
-        for line in getattr(report, "kvctl_coverage", ()):
-            self._coverage.append(f"{report.nodeid}: {line}")
+        for tried, untried in getattr(report, "kvctl_coverage", ()):
+            gaps = f"; not tried: {', '.join(untried)}" if untried else ""
+            self._coverage.append(f"{report.nodeid}: {tried}{gaps}")
+            self._untried.update(untried)
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         """List the coverage and the notes. A note that a test's parameters share is shown once."""
@@ -63,6 +73,11 @@ class SimulationReport:
             terminalreporter.section("kvctl.simulate coverage")
             for line in self._coverage:
                 terminalreporter.line(line)
+        elif self._untried:
+            from kvctl.text.plural import pluralize  # noqa: PLC0415 - every project loads the plugin
+
+            gaps = (f"{name} ({pluralize(count, 'test')})" for name, count in self._untried.items())
+            terminalreporter.line(f"kvctl.simulate did not try: {', '.join(gaps)}")
         if self._notes:
             terminalreporter.section("kvctl.simulate notes", yellow=True)
         for (_, note), (first, *others) in self._notes.items():

@@ -1,4 +1,4 @@
-"""Notes about what a search saw without failing its test, and the summary of what it covered.
+"""Notes about the limits of the simulation that a search met, and a summary of what it covered.
 
 A note is not a Python warning, which `-W error` would turn into a failure. The pytest plugin
 imports this module in every project, so it must not load the simulator.
@@ -9,16 +9,24 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import NamedTuple
 
 OUTPUT_HEADING = "===== kvctl.simulate: output of the reported run"
 """The start of the line that precedes the reported run in a failed test's output and logs."""
 REDIS_TEST_ATTRIBUTE = "_kvctl_simulates_redis"
 _collectors: list[list[str]] = []
-_coverage_collectors: list[list[str]] = []
+_coverage_collectors: list[list[Coverage]] = []
+
+
+class Coverage(NamedTuple):
+    """What a search that passed has tried, and the faults that it has not."""
+
+    tried: str
+    untried: list[str]
 
 
 def simulates_redis(test: object) -> bool:
-    """Return whether a test function has the `redis` option, so that its setup may need a note."""
+    """Return whether a test function has the `redis` option, so that its setup is observed."""
     return getattr(test, REDIS_TEST_ATTRIBUTE, False) is True
 
 
@@ -33,8 +41,8 @@ def collected_notes() -> Iterator[list[str]]:
 
 
 @contextmanager
-def collected_coverage() -> Iterator[list[str]]:
-    """Yield a list that receives one line from each search that passes."""
+def collected_coverage() -> Iterator[list[Coverage]]:
+    """Yield a list that receives the coverage of each search that passes."""
     _coverage_collectors.append([])
     try:
         yield _coverage_collectors[-1]
@@ -42,10 +50,10 @@ def collected_coverage() -> Iterator[list[str]]:
         _coverage_collectors.pop()
 
 
-def publish_coverage(line: str) -> None:
-    """Tell the test runner what a search has covered, if it collects such lines."""
+def publish_coverage(coverage: Coverage) -> None:
+    """Tell the test runner what a search has covered, if it collects that."""
     if _coverage_collectors:
-        _coverage_collectors[-1].append(line)
+        _coverage_collectors[-1].append(coverage)
 
 
 def publish_note(test_name: str, note: str) -> None:

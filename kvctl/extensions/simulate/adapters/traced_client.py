@@ -34,7 +34,7 @@ def trace_request(
     run, links = actor.run, actor.run.driver.links
     action = Action.WRITE if writes else Action.READ
     keys = (_encode_key(key),)
-    step = take_step(actor, action, repr(key), command=text.partition("(")[0], keys=keys)
+    step = take_step(actor, action, repr(key), command=text.partition("(")[0])
     with step as fault, ExitStack() as at_end:
         if fault and fault.kind in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             for node in links.hosts.hosts:

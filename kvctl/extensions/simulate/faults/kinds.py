@@ -55,7 +55,9 @@ class Until(StrEnum):
 
 NODE_FAULTS = (Kind.NODE_CRASH, Kind.PARTITION)
 SERVER_FAULTS = (Kind.REDIS_RESTART, Kind.REDIS_FAILOVER)
-"""These are never enabled by default. At a request, they strike once the server has executed it."""
+"""At a request, these strike once the server has executed it."""
+_OPT_IN_FAULTS = (Kind.OUTAGE, *SERVER_FAULTS)
+"""Most programs are not meant to survive these, so they are never enabled by default."""
 _EVEN = {**dict.fromkeys(Kind, 1.0), Kind.OUTAGE: 0.4}
 _AT_READ = {**_EVEN, Kind.LOST_REQUEST: 0.5, Kind.LOST_REPLY: 0.5}
 _WEIGHTS: dict[Action, dict[Kind, float]] = {
@@ -143,11 +145,21 @@ class Fault(NamedTuple):
         return ":".join(parts)
 
 
-def parse_kinds(names: str | Sequence[str] | None, *, has_redis: bool) -> list[Kind]:
+def supported_kinds(nodes: int, *, has_redis: bool) -> list[Kind]:
+    """Return the faults that a run can have. Without nodes, it uses the complete Redis server."""
+    excluded = {*SERVER_FAULTS} if nodes else {*NODE_FAULTS}
+    if not has_redis:
+        excluded.add(Kind.OUTAGE)
+    if nodes == 1:
+        excluded.add(Kind.PARTITION)
+    return [kind for kind in Kind if kind not in excluded]
+
+
+def parse_kinds(names: str | Sequence[str] | None, nodes: int, *, has_redis: bool) -> list[Kind]:
     """Parse the `faults` argument. Raises `InvalidRequestError`."""
     if names is None:
-        excluded = NODE_FAULTS if has_redis else (Kind.OUTAGE,)
-        return [kind for kind in Kind if kind not in (*excluded, *SERVER_FAULTS)]
+        supported = supported_kinds(0 if has_redis else nodes, has_redis=has_redis)
+        return [kind for kind in supported if kind not in _OPT_IN_FAULTS]
     names = names.replace(",", " ").split() if isinstance(names, str) else list(names)
     for name in names:
         if name not in list(Kind):
@@ -156,6 +168,11 @@ def parse_kinds(names: str | Sequence[str] | None, *, has_redis: bool) -> list[K
         raise InvalidRequestError(
             "the fault 'outage' affects only Redis connections",
             hint="pass `redis=True`, or use 'lost-request' for kvctl's client",
+        )
+    if nodes == 1 and set(names) == {Kind.PARTITION}:
+        raise InvalidRequestError(
+            "the fault 'partition' cannot strike a cluster of one node",
+            hint="increase `nodes`, or pass `faults=[]` to vary only the timing",
         )
     return [Kind(name) for name in names]
 

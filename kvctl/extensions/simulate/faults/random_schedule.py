@@ -235,9 +235,8 @@ class RandomSchedule(Schedule):
 
     def _draw_pause_past_expiry(self, step: Step, wait_s: float, spared_s: float) -> Fault:
         """Pause until shortly after a key expires, or until another function then writes it."""
-        longest_s = self._plan.pause_s_max
-        if spared_s > wait_s + 1:  # End at most halfway from this expiry to that of the spared key.
-            longest_s = min(longest_s, (wait_s + spared_s) / 2)
+        # End at most halfway from this expiry to that of the spared key.
+        longest_s = min(self._plan.pause_s_max, (wait_s + spared_s) / 2)
         if step.holds_lease:
             self._lease_ends_s = step.time_s + wait_s
         if self._rng.random() < 0.5:

@@ -108,10 +108,9 @@ class RedisConnection:
             except LackingFeatureError as error:
                 actor.abort(_unsupported(error, error.hint or self._server.hint))
             return
-        keys = [word for words in commands for word in words[1:]]
         action, key = self._action(commands), repr(commands[0][:2])
         names = b" ".join(words[0] for words in commands).decode(errors="replace")
-        with take_step(actor, action, key, command=names, keys=keys) as fault:
+        with take_step(actor, action, key, command=names) as fault:
             if self._outage.is_active:
                 self._sever()
             kind = fault.kind if fault else None

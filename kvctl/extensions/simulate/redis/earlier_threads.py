@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import sys
 import threading
-import warnings
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from importlib import import_module
@@ -43,8 +42,8 @@ class EarlierThreads:
     def __init__(self, policy: NetworkPolicy, stall_s: float) -> None:
         self._policy, self._stall_s = policy, stall_s
         self._delegations = Delegations()
-        self._escape = ""
-        """The description of the first command that a recipient has sent, or tried to send."""
+        self._refused = ""
+        """The description of the first command that has been refused."""
         self.run: Run | None = None
         """The current run."""
 
@@ -64,25 +63,19 @@ class EarlierThreads:
                 yield
             finally:
                 self.finish()
-        if self._escape and self._policy == "warn":
-            warnings.warn(f"{self._escape}\nhint: {_HINT}", RuntimeWarning, stacklevel=1)
 
     def finish(self) -> list[str]:
         """Wait for the runs' work, and `check`. Return the names of the threads that are busy."""
         busy = self._delegations.await_idle(
-            lambda: self._stall_s if self._has_refused else REAL_THREAD_WAIT_S
+            lambda: self._stall_s if self._refused else REAL_THREAD_WAIT_S
         )
         self.check()
         return [thread.name for thread in busy]
 
     def check(self) -> None:
         """Raise `SimulationError` if a command has been refused."""
-        if self._has_refused:
-            raise SimulationError(self._escape, hint=_HINT) from None
-
-    @property
-    def _has_refused(self) -> bool:
-        return bool(self._escape) and self._policy == "deny"
+        if self._refused:
+            raise SimulationError(self._refused, hint=_HINT) from None
 
     def _patch(self, stack: ExitStack, library: str) -> None:
         # The client would retry a `ConnectionError`, so raise `RedisError` or `ValkeyError`.
@@ -109,12 +102,10 @@ class EarlierThreads:
             run.outside_thread = (
                 run.outside_thread or f"the thread {thread!r} from before the test{place}"
             )
-        if not sender:
+        if not sender or self._policy == "allow":
             return
-        verb = "tried to use" if self._policy == "deny" else "used"
-        self._escape = self._escape or (
+        self._refused = self._refused or (
             f"{sender} handed work to the thread {thread!r}, which was started before the test "
-            f"and so is not simulated; it {verb} a real Redis server{place}"
+            f"and so is not simulated; it tried to use a real Redis server{place}"
         )
-        if self._policy == "deny":
-            raise refusal("`kvctl.simulate` keeps the work of a run from reaching a real server")
+        raise refusal("`kvctl.simulate` keeps the work of a run from reaching a real server")

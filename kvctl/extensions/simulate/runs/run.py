@@ -17,18 +17,14 @@ from kvctl.client.thread_slot import ThreadSlot
 from kvctl.errors import SimulationError
 from kvctl.extensions.simulate.faults.cluster import FaultyCluster
 from kvctl.extensions.simulate.faults.expiries import Expiries
+from kvctl.extensions.simulate.faults.kinds import Kind
 from kvctl.extensions.simulate.faults.late_start import HURRIED_LATENCY_S, StartGate
 from kvctl.extensions.simulate.faults.restarts import Restarts
 from kvctl.extensions.simulate.faults.schedule import STARTUP_MS, Schedule
 from kvctl.extensions.simulate.faults.step_log import StepLog
 from kvctl.extensions.simulate.runs.process import Process
 from kvctl.extensions.simulate.timeline.events import FAULT, Event
-from kvctl.extensions.simulate.timeline.locations import (
-    Line,
-    find_caller,
-    locate_caller,
-    locate_error,
-)
+from kvctl.extensions.simulate.timeline.locations import locate_caller, locate_error
 from kvctl.extensions.simulated_cluster.clock import SimulatedClock
 from kvctl.extensions.simulated_cluster.driver import Driver, Scheduler
 from kvctl.extensions.simulated_cluster.tasks import Task, TaskKilled
@@ -60,14 +56,6 @@ class Failure(NamedTuple):
     actor: Actor
 
 
-class Escape(NamedTuple):
-    """The application's use of something that the simulator does not control."""
-
-    message: str
-    hint: str
-    line: Line
-
-
 class ClusterNeededError(SimulationError):
     """A run without a cluster needs one, so the search must start again. The message says why."""
 
@@ -80,11 +68,11 @@ class Run:
         config: ClusterConfig | None,
         limits: Limits,
         schedule: Schedule,
-        relied_on_s: float | None,
         *,
+        spares_keys: bool,
         has_separate_pids: bool,
     ) -> None:
-        """Without a `config`, the run has no cluster. `relied_on_s` is as in `Expiries`."""
+        """Without a `config`, the run has no cluster. `spares_keys` is as in `Expiries`."""
         self.limits, self.schedule, self.has_separate_pids = limits, schedule, has_separate_pids
         self.events: list[Event] = []
         self.step_log = StepLog()
@@ -93,10 +81,9 @@ class Run:
         self.clients: list[object] = []
         """Kept alive, or the garbage collector would end their open steps at arbitrary times."""
         self.failure: Failure | None = None
-        self.escapes: dict[str, Escape] = {}
-        """The first escape of each kind."""
+        self.injected: set[Kind] = set()
         self.notes: dict[str, str] = {}
-        """Reasons to doubt the verdict, by topic. The search publishes one note on each topic."""
+        """The limits of the simulation that the run has met, by topic."""
         self.has_requests = self.has_function_requests = self.has_read_wall_clock = False
         self.fault_exempt_requests = 0
         """The number of requests that the test's own threads have sent during `sim.run`."""
@@ -122,7 +109,7 @@ class Run:
         else:
             self.scheduler = Scheduler(SimulatedClock(), self.started_ms, limits.stall_s)
         self.clock = self.scheduler.clock
-        self.expiries = Expiries(self.clock, relied_on_s)
+        self.expiries = Expiries(self.clock, spares_keys=spares_keys)
         self.start_gate = StartGate(self.clock, self._hurry)
         self._started_s = self.clock.time_s
         self.timeout_s = limits.timeout_s or DEFAULT_TIMEOUT_S
@@ -253,10 +240,6 @@ class Actor:
         return isinstance(error, self.process.tolerated) or (
             self.process.number > 0 and self.run.is_redis_outage(error)
         )
-
-    def report_escape(self, kind: str, message: str, hint: str) -> None:
-        """Have the search warn about the calling line, once for each `kind`."""
-        self.run.escapes.setdefault(kind, Escape(message, hint, find_caller()))
 
     def abort(self, error: SimulationError) -> NoReturn:
         """Fail the run in a way that the application's error handling cannot hide."""

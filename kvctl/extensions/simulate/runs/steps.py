@@ -3,20 +3,12 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Collection, Hashable, Iterator
+from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
 from kvctl.extensions.simulate.faults.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S
-from kvctl.extensions.simulate.faults.kinds import (
-    ORDINARY_PAUSE_S_MAX,
-    SERVER_FAULTS,
-    Action,
-    Fault,
-    Kind,
-    Step,
-    Until,
-)
+from kvctl.extensions.simulate.faults.kinds import SERVER_FAULTS, Action, Fault, Kind, Step, Until
 from kvctl.extensions.simulate.faults.step_log import Site
 from kvctl.extensions.simulate.runs.run import Actor, Run
 from kvctl.extensions.simulate.timeline.events import FAULT, Event
@@ -33,13 +25,12 @@ def take_step(
     *,
     command: str = "",
     wait_s: float = 0,
-    keys: Collection[bytes] = (),
 ) -> Iterator[Fault | None]:
     """Run the enclosed request or sleep as a step, and inject any fault that is scheduled for it.
 
     Yield that fault, because the caller must itself lose a request or a reply, or restart the
     server after a request. `key` identifies a request, and is the same for its retries. `command`
-    names its operations, separated by spaces, and `keys` includes the keys that it uses.
+    names its operations, separated by spaces.
     """
     actor.task.raise_if_crashed()
     run = actor.run
@@ -54,7 +45,7 @@ def take_step(
     fault = None
     if actor.process.number:
         site = Site(actor.number, actor.location, command, key)
-        fault = _scheduled_fault(actor, action, site, keys)
+        fault = _scheduled_fault(actor, action, site)
     if fault:
         _inject(actor, action, fault)
     try:
@@ -64,9 +55,7 @@ def take_step(
             _crash(actor)
 
 
-def _scheduled_fault(
-    actor: Actor, action: Action, site: Site, keys: Collection[bytes]
-) -> Fault | None:
+def _scheduled_fault(actor: Actor, action: Action, site: Site) -> Fault | None:
     """Log a function's step, and return its fault. No fault strikes during an outage."""
     run, function = actor.run, actor.process.number
     position = actor.number, actor.steps
@@ -74,13 +63,12 @@ def _scheduled_fault(
     if actor.process.outage.is_active:
         run.step_log.mark_failed(actor.number)
         return None
-    run.expiries.record_step(function, position, keys)
     step = Step(
         position,
         action,
         run.clock.time_s,
         site=(actor.site_location, site.key),
-        expiries=partial(run.expiries.targets, function, keys),
+        expiries=partial(run.expiries.targets, function),
         holds_lease=actor.holds_lease,
         has_read_wall_clock=run.has_read_wall_clock,
         steps_early=actor.steps_early if actor.steps == 1 else 0,
@@ -92,6 +80,7 @@ def _scheduled_fault(
 
 def _inject(actor: Actor, action: Action, fault: Fault) -> None:
     run, name = actor.run, actor.task.name
+    run.injected.add(fault.kind)
     run.deadline_s += fault.seconds
     if fault.kind is Kind.APP_PAUSE:
         _pause(actor, fault)
@@ -129,8 +118,6 @@ def _pause(actor: Actor, fault: Fault) -> None:
     run, process = actor.run, actor.process
     started_s = run.clock.time_s
     event = _record_fault(actor, _describe_pause(process.name, fault.seconds))
-    if fault.seconds > ORDINARY_PAUSE_S_MAX:
-        run.expiries.record_long_pause(process.number, fault)
     with actor.task.deferring_signals(), process.others_paused():
         run.pauses += 1
         try:
@@ -186,9 +173,12 @@ def inject_initial_fault(run: Run) -> None:
     """Inject any fault that precedes the next function, and let the nodes detect it."""
     run.restarts.begin(may_fail_over=run.schedule.may_fail_over)
     fault = run.schedule.fault_at(Step((len(run.actors), 0), Action.START, run.clock.time_s))
-    if fault and fault.kind in SERVER_FAULTS:
+    if fault is None:
+        return
+    run.injected.add(fault.kind)
+    if fault.kind in SERVER_FAULTS:
         run.restarts.strike(fault)
-    elif fault and run.cluster:
+    elif run.cluster:
         run.deadline_s += fault.seconds
         run.cluster.inject(fault)
         while not run.cluster.has_detected_faults():

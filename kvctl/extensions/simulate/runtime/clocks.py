@@ -13,7 +13,6 @@ import posix
 import random
 import sys
 import time
-import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial
@@ -135,13 +134,6 @@ def simulated_clocks() -> Iterator[Callable[[], None]]:
         _remove_mocks()  # A `monkeypatch` in the test outlives its run.
         traveler.move_to(0)  # This makes `uuid` forget its latest timestamp.
 
-    if datetime.datetime is not _CLASSES["datetime"]:
-        warnings.warn(
-            "`datetime` is mocked, so it may not follow simulated time\n"
-            "hint: do not use freezegun or a similar mock in a simulated test",
-            RuntimeWarning,
-            stacklevel=1,
-        )
     with ExitStack() as stack:
         for module, names in (time, _BUILTINS), (datetime, _CLASSES):
             stack.callback(vars(module).update, {name: getattr(module, name) for name in names})

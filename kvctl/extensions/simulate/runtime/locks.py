@@ -15,6 +15,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
+from kvctl.errors import SimulationError
 from kvctl.extensions.simulate.runs.run import Actor, current_actor
 from kvctl.extensions.simulate.timeline.locations import is_user_code, locate_caller
 from kvctl.extensions.simulated_cluster.tasks import Signal, TaskThread
@@ -58,7 +59,7 @@ class Lock(metaclass=_LockType):
         else:
             is_acquired = not self._waiters and self._real.acquire(False)
             if not is_acquired:
-                _report_sharing(actor, self._function, sys._getframe(1))
+                _reject_sharing(actor, self._function, sys._getframe(1))
                 is_acquired = self._wait(actor, math.inf if timeout < 0 else timeout)
         if is_acquired:
             self._has_real_holder = actor is None
@@ -164,27 +165,27 @@ def acquire_semaphore(
     blocking: bool = True,
     timeout: float | None = None,
 ) -> bool:
-    """Implement `Semaphore.acquire`, with the warning that a shared lock gets."""
+    """Implement `Semaphore.acquire`, which functions cannot share any more than a lock."""
     state = vars(semaphore)
     if blocking and not state["_value"]:
-        _report_sharing(actor, state.get("_kvctl_function", 0), sys._getframe(2))
+        _reject_sharing(actor, state.get("_kvctl_function", 0), sys._getframe(2))
     if is_acquired := acquire(semaphore, blocking, timeout):
         state["_kvctl_function"] = actor.process.number
     return is_acquired
 
 
-def _report_sharing(actor: Actor, holder: int, caller: FrameType) -> None:
-    """Warn if the user's code relies on a lock that separate processes would not share."""
+def _reject_sharing(actor: Actor, holder: int, caller: FrameType) -> None:
+    """Fail the run if the user's code relies on a lock that separate processes would not share."""
     if caller.f_code is threading.Condition.__enter__.__code__:
         caller = caller.f_back or caller
     function = actor.process.number
     if function and holder not in (0, function) and is_user_code(caller):
-        actor.report_escape(
-            "lock",
+        message = (
             f"{actor.task.name} waited for another function's lock at {locate_caller()}, "
-            "but separate processes would not share that lock",
-            "create a lock in each function; to test threads, start them in one function",
+            "but separate processes would not share that lock"
         )
+        hint = "create a lock in each function; to test threads, start them in one function"
+        actor.abort(SimulationError(message, hint=hint))
 
 
 def await_real_threads() -> bool:

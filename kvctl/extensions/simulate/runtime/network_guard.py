@@ -13,13 +13,13 @@ from ssl import SSLSocket
 from typing import Any, Literal
 
 from kvctl.errors import SimulationError
-from kvctl.extensions.simulate.runs.run import Actor, Run
+from kvctl.extensions.simulate.runs.run import Actor
 from kvctl.extensions.simulate.runtime.patches import observe
 from kvctl.extensions.simulate.timeline.locations import locate_caller
 
 __tracebackhide__ = True
 
-NetworkPolicy = Literal["warn", "deny", "allow"]
+NetworkPolicy = Literal["deny", "allow"]
 _FAKES = (
     'replace other services with in-memory fakes; if this I/O is intended, pass `network="allow"`'
 )
@@ -63,7 +63,7 @@ def guard_network(policy: NetworkPolicy, *, has_redis: bool) -> Iterator[None]:
     def checker(find_address: Callable[..., object]) -> Callable[..., None]:
         def check(actor: Actor, /, *arguments: Any, **options: Any) -> None:
             if address := find_address(*arguments, **options):
-                _report(actor, address, policy, _REDIS_HINT if has_redis else _HINT)
+                _refuse(actor, address, _REDIS_HINT if has_redis else _HINT)
 
         return check
 
@@ -74,21 +74,9 @@ def guard_network(policy: NetworkPolicy, *, has_redis: bool) -> Iterator[None]:
         yield
 
 
-def _report(actor: Actor, address: object, policy: NetworkPolicy, hint: str) -> None:
+def _refuse(actor: Actor, address: object, hint: str) -> None:
     if isinstance(address, tuple) and len(address) > 1:
         host, port = address[:2]
         address = f"[{host}]:{port}" if ":" in str(host) else f"{host}:{port}"
-    message = f"{actor.task.name} used the real network ({address}) at {locate_caller()}"
-    if policy == "deny":
-        actor.abort(SimulationError(message, hint=hint))
-    actor.report_escape("network", message, hint)
-
-
-def reject_network_only(run: Run) -> None:
-    """Raise `SimulationError` if a run, which made no simulated request, used the network."""
-    # A fault can end a function before its first request.
-    if (escape := run.escapes.get("network")) and not run.schedule.faults:
-        raise SimulationError(
-            f"{escape.message}, and the run made no simulated request, so it checked nothing",
-            hint=escape.hint,
-        ) from (run.failure.error if run.failure else None)
+    message = f"{actor.task.name} tried to use the real network ({address}) at {locate_caller()}"
+    actor.abort(SimulationError(message, hint=hint))

@@ -7,9 +7,8 @@
 * `systematic`: the single faults that follow the random runs, and the summary of their coverage.
 * `replay_check`: detection of state that leaks between runs.
 * `shrinking`: the removal of faults from a failed run.
-* `excuses`: the failures that are only notes.
-* `vacuous_pass`: the errors and warnings for a search that has tested nothing.
-* `missing_setup`: the note for data that a fixture wrote only to the real server.
+* `vacuous_pass`: the errors for a search that has tested nothing.
+* `missing_setup`: the error for data that a fixture wrote only to the real server.
 * `report`: the exception of a failed test, and its hints.
 * `runners`: integration with pytest and unittest.
 """

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
@@ -28,7 +27,6 @@ from kvctl.extensions.simulate.runtime.patches import simulated_stdlib
 from kvctl.extensions.simulate.runtime.process_ids import simulated_process_ids
 from kvctl.extensions.simulate.runtime.signals import simulated_signals
 from kvctl.extensions.simulate.runtime.threads import simulated_threads
-from kvctl.extensions.simulate.search.excuses import has_outage
 from kvctl.extensions.simulate.search.runners import failing_subtests, output_marker, wrap_test
 from kvctl.extensions.simulate.search.searcher import Search
 from kvctl.extensions.simulate.search.simulation import Simulation
@@ -56,7 +54,7 @@ def simulate(
     linearizable: Sequence[str] = (),
     faults: Sequence[str] | None = None,
     redis: bool | Literal["gateway"] = False,
-    network: NetworkPolicy | None = None,
+    network: NetworkPolicy = "deny",
     separate_pids: bool = False,
     runs: int = 200,
     seed: int = 0,
@@ -78,12 +76,10 @@ def simulate(
         faults: The kinds of fault to inject, out of `"lost-request"`, `"lost-reply"`,
             `"node-crash"`, `"partition"`, `"app-pause"`, `"app-crash"` and, with `redis`,
             `"outage"`, `"redis-restart"` and `"redis-failover"`. The default is all but the last
-            two. A failure that needs an outage is then only a note, unless a function's error
-            handling crashes.
+            three. Pass `[]` to vary only the timing.
         redis: Connect redis-py to a simulated Redis server, or with `"gateway"`, to the cluster's
-            Redis gateway. By default, nodes then do not fail, and `network` is `"deny"`.
-        network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
-            `"warn"` once, and fail if the test makes no simulated request.
+            Redis gateway. By default, nodes then do not fail.
+        network: Whether to `"deny"` real network I/O, which fails the test, or to `"allow"` it.
         separate_pids: Give each function its own `os.getpid()`.
         runs: The number of random runs. Up to half as many systematic runs follow, each with one
             fault at a write.
@@ -93,9 +89,9 @@ def simulate(
             it is 600, and time in which the cluster is idle does not count either.
         steps_max: The limit on the requests and sleeps of one function.
         stall_s: The limit on the real time between two requests or sleeps.
-        pause_s_max: The limit on each pause. By default, a pause can outlast a TTL of up to 300,
-            but a failure is only a note if the test relies on that key.
-        notes: Report notes, such as a failure that needs an outage. The search is the same.
+        pause_s_max: The limit on each pause, which may then outlast the TTL of any key. By default,
+            a pause lasts up to 12 seconds, or else outlasts a lease of up to 300.
+        notes: Report the limits of the simulation that the test meets, such as those of `WAIT`.
 
     Raises:
         `InvalidRequestError`: An argument is invalid.
@@ -107,25 +103,24 @@ def simulate(
     default_prefixes = [""] if redis else []  # The empty prefix makes every key linearizable.
     options = UpOptions(nodes, replicas, r, w, mode, linearizable=prefixes or default_prefixes)
     config = _cluster_config(options)
-    kinds = parse_kinds(faults, has_redis=bool(redis))
+    kinds = parse_kinds(faults, len(config.names), has_redis=bool(redis))
     pinned = None if replay is None else parse_schedule(replay, config.names)
     possible = {*kinds, *(fault.kind for fault in (pinned.faults if pinned else ()))}
     has_node_faults = not possible.isdisjoint(NODE_FAULTS)
-    excuses_outages = faults is None and not (pinned and has_outage(pinned))
-    relied_on_s = None if pause_s_max else math.inf  # See `Expiries`.
 
     def search_on(test: Callable[[Simulation], object], name: str, gateway_reason: str) -> None:
         check_server_faults(possible, has_redis=bool(redis), gateway_reason=gateway_reason)
         with (
             simulated_redis(gateway_reason, possible) if redis else nullcontext() as serve_redis,
-            _patched(network or ("deny" if redis else "warn"), stall_s, bool(redis)) as hooks,
+            _patched(network, stall_s, bool(redis)) as hooks,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
-            policy = separate_pids, excuses_outages, relied_on_s
-            searcher = Search(test, cluster, limits, *hooks, serve_redis, *policy)
-            with searcher.publishing_notes(name, is_wanted=notes):
-                searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
+            searcher = Search(
+                test, cluster, limits, *hooks, serve_redis, separate_pids, pause_s_max
+            )
+            with searcher.publishing_notes(name) if notes else nullcontext():
+                searcher.explore(kinds, pinned, **budget)
 
     def search(test: Callable[[Simulation], object], name: str) -> None:
         if current_actor.get() is not None:

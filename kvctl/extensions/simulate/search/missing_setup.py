@@ -1,30 +1,37 @@
-"""The note for a run that uses keys that the test's setup wrote only to the real server."""
+"""The error for a run that uses keys that the test's setup wrote only to the real server."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
+from kvctl.errors import SimulationError
 from kvctl.extensions.simulate.runs.run import Run
 from kvctl.extensions.simulate.timeline.events import Event
 from kvctl.extensions.simulate.timeline.summaries import short_repr
 
+__tracebackhide__ = True
+
 LISTED_KEYS_MAX = 5
+_HINT = (
+    "move those writes from the fixture or `setUp` into the test, before `sim.run`; if a key is "
+    "meant to be missing, delete it at the start of the test"
+)
 
 
-def describe_missing_setup(run: Run, setup_keys: Mapping[bytes, str]) -> str:
-    """Return the note, or "" if the run needs none. `setup_keys` has the line of each write."""
+def check_setup(run: Run, setup_keys: Mapping[bytes, str]) -> None:
+    """Raise `SimulationError` if a run uses one of `setup_keys`, which has each write's line."""
     uses = _first_uses(run, setup_keys) if setup_keys else {}
     if not uses:
-        return ""
-    lines = ["  Each run starts empty, without these keys that the setup wrote to the real server:"]
+        return
+    lines = ["each run starts empty, without these keys that the setup wrote to the real server:"]
     for key, event in list(uses.items())[:LISTED_KEYS_MAX]:
         written = f", written at {setup_keys[key]}" if setup_keys[key] else ""
         place = f" at {event.location}" if event.location else ""
-        lines.append(f"    {short_repr(key)}{written}, used by {event.actor}{place}")
+        lines.append(f"  {short_repr(key)}{written}, used by {event.actor}{place}")
     if len(uses) > LISTED_KEYS_MAX:
-        lines.append(f"    and {len(uses) - LISTED_KEYS_MAX:,} more")
-    lines.append("  Move those writes from the fixture or `setUp` into the test, before `sim.run`.")
-    return "\n".join(lines)
+        lines.append(f"  and {len(uses) - LISTED_KEYS_MAX:,} more")
+    cause = run.failure.error if run.failure else None
+    raise SimulationError("\n".join(lines), hint=_HINT) from cause
 
 
 def _first_uses(run: Run, setup_keys: Mapping[bytes, str]) -> dict[bytes, Event]:

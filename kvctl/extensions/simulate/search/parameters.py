@@ -10,16 +10,16 @@ from inspect import Parameter
 from kvctl.extensions.simulate.timeline.locations import is_redis_client
 
 
-def client_parameter(function: Callable[..., object], *, has_redis: bool) -> Parameter | None:
-    """Return the parameter that expects a client, if there is one."""
+def expects_client(function: Callable[..., object], *, has_redis: bool) -> bool:
+    """Return whether a function's first unbound parameter expects a client."""
     target = function.func if isinstance(function, partial) else function
     if is_redis_client(getattr(target, "__module__", None) or ""):
-        return None
+        return False
     try:
         signature = inspect.signature(function)
         (name,) = signature.bind_partial(None).arguments
     except (TypeError, ValueError):
-        return None
+        return False
     parameter = signature.parameters[name]
     if parameter.kind is Parameter.VAR_POSITIONAL and isinstance(function, partial):
         # If the partial has positional arguments, add a client to `*args` only for a wrapper, whose
@@ -27,9 +27,11 @@ def client_parameter(function: Callable[..., object], *, has_redis: bool) -> Par
         # because it is probably a library's, such as Celery's `task.delay`.
         is_library_call = has_redis and inspect.ismethod(target)
         if function.args and (is_library_call or not _is_wrapper(target)):
-            return None
-    is_unset = parameter.default is Parameter.empty or parameter.default is None
-    return parameter if is_unset or name == "client" else None
+            return False
+    if has_redis and parameter.default is not Parameter.empty:
+        # A default such as `ttl=None` or `client=web` is not meant for kvctl's client.
+        return name == "client" and parameter.default is None
+    return parameter.default is Parameter.empty or parameter.default is None or name == "client"
 
 
 def _is_wrapper(function: Callable[..., object]) -> bool:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import dis
 import re
 
 from kvctl.errors import SimulationError
 from kvctl.extensions.simulate.faults.schedule import format_time
-from kvctl.extensions.simulate.runs.run import Failure, Run
-from kvctl.extensions.simulate.search.excuses import find_connection_error
+from kvctl.extensions.simulate.runs.run import Actor, Failure, Run
 from kvctl.extensions.simulate.timeline.events import render
 from kvctl.extensions.simulate.timeline.locations import is_application, is_redis_client
 from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS
@@ -24,6 +24,7 @@ _WAIT_HINT = (
     "client reconnected; send the write and WAIT together in a `pipeline(transaction=False)`"
 )
 _WAIT_COMMAND = re.compile(r"(^|; )WAIT [1-9]")
+_RAISE = dis.opmap["RAISE_VARARGS"]
 
 
 def report(run: Run, title: str, *, in_full: bool) -> BaseException:
@@ -69,7 +70,7 @@ def _wrapped_error_hint(failure: Failure) -> str:
         error = next(member for member in error.exceptions if not actor.tolerates(member))
     if isinstance(error, AssertionError | SimulationError) or not isinstance(error, Exception):
         return ""
-    if (wrapped := find_connection_error(error, actor)) is None:
+    if (wrapped := _find_connection_error(error, actor)) is None:
         return ""
     module, name = type(wrapped).__module__, type(error).__name__
     if is_redis_client(module):
@@ -82,3 +83,28 @@ def _wrapped_error_hint(failure: Failure) -> str:
         f"    except {name} as error:\n"
         f"        raise {accepted}(str(error)) from error"
     )
+
+
+def _find_connection_error(error: BaseException, actor: Actor) -> BaseException | None:
+    """Return an error that `actor` tolerates, and that `error` is, was caused by, or contains."""
+    pending = [error]
+    seen = set()
+    while pending:
+        error = pending.pop()
+        if actor.tolerates(error):
+            return error
+        if id(error) not in seen:
+            seen.add(id(error))
+            # Python sets `__context__` on any error in an `except` block, even an accidental one
+            # such as a `TypeError`. Follow it only if the error comes from a `raise` statement.
+            context = error.__context__ if _is_from_raise_statement(error) else None
+            linked = error.__cause__, context, *error.args, *vars(error).values()
+            pending += [other for other in linked if isinstance(other, BaseException)]
+    return None
+
+
+def _is_from_raise_statement(error: BaseException) -> bool:
+    trace = error.__traceback__
+    while trace and trace.tb_next:
+        trace = trace.tb_next
+    return trace is None or trace.tb_frame.f_code.co_code[trace.tb_lasti] == _RAISE

@@ -22,7 +22,7 @@ _Target = tuple[Fault, LogicalRequest | None]
 """A fault and the request that it should strike. One that precedes a function has no request."""
 
 
-def symptom(run: Run) -> object:
+def _symptom(run: Run) -> object:
     """Return a value that is equal for runs that fail in the same way."""
     return run.failure and (type(run.failure.error), run.failure.location)
 
@@ -33,8 +33,8 @@ def shrink(run: Run, execute: Execute) -> Run:
 
     def still_fails(faults: Sequence[Fault]) -> bool:
         nonlocal smallest
-        for candidate in reruns(run, faults, execute):
-            if symptom(candidate) == symptom(run):
+        for candidate in _reruns(run, faults, execute):
+            if _symptom(candidate) == _symptom(run):
                 smallest = candidate
                 return True
         return False
@@ -44,12 +44,12 @@ def shrink(run: Run, execute: Execute) -> Run:
         return shrink(smallest, execute)
     for schedule in run.schedule.simplifications():
         simpler = execute(schedule)
-        if symptom(simpler) == symptom(run):
+        if _symptom(simpler) == _symptom(run):
             return shrink(simpler, execute)
     return run
 
 
-def reruns(run: Run, faults: Sequence[Fault], execute: Execute) -> Iterator[Run]:
+def _reruns(run: Run, faults: Sequence[Fault], execute: Execute) -> Iterator[Run]:
     """Repeat a run with only some of its faults. Yield a run for each way to place them."""
     by_number = execute(run.schedule.with_faults(faults))
     yield by_number

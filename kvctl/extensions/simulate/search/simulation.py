@@ -22,7 +22,7 @@ from kvctl.extensions.simulate.runs.process import Process
 from kvctl.extensions.simulate.runs.run import Actor, Run, actor_of
 from kvctl.extensions.simulate.runs.steps import inject_initial_fault, take_step
 from kvctl.extensions.simulate.runtime.event_loop import SimulatedEventLoop
-from kvctl.extensions.simulate.search.parameters import client_parameter
+from kvctl.extensions.simulate.search.parameters import expects_client
 from kvctl.extensions.simulate.timeline.summaries import short_repr
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
@@ -79,7 +79,7 @@ class Simulation:
         Args:
             functions: Ordinary or `async def` functions. Each is passed its own `Client` or
                 `AsyncClient` if its first parameter is required, defaults to None, or is named
-                `client`.
+                `client`. With `redis`, it must be required, or be `client=None`.
 
         Returns:
             The outcome of each function, in the same order.
@@ -137,10 +137,7 @@ class Simulation:
         return result
 
     def _call(self, actor: Actor, function: Callable[..., object]) -> object:
-        parameter = client_parameter(function, has_redis=self._has_redis)
-        if self._has_redis and parameter:
-            _warn_if_unintended(actor, parameter)
-        if parameter is None:
+        if not expects_client(function, has_redis=self._has_redis):
             result = function()
         elif _is_async(function):
             result = function(TracedAsyncClient(self._run))
@@ -193,24 +190,6 @@ def _is_async(function: Callable[..., object]) -> bool:
         return _is_async(function.func)
     candidates = function, inspect.unwrap(function), type(function).__call__
     return any(map(inspect.iscoroutinefunction, candidates))
-
-
-def _warn_if_unintended(actor: Actor, parameter: inspect.Parameter) -> None:
-    """Warn that a Redis test's client replaces a default, as in `ttl=None` or `client=web`."""
-    name, default = parameter.name, parameter.default
-    if default is None and name != "client":
-        actor.report_escape(
-            "parameter",
-            f"{actor.task.name} was passed kvctl's client as `{name}`, which defaults to None",
-            "wrap the call in a `lambda`, or name the parameter `client` if this is intended",
-        )
-    elif not (default is None or default is parameter.empty or isinstance(default, RunClient)):
-        actor.report_escape(
-            "parameter",
-            f"{actor.task.name} was passed kvctl's client in place of the "
-            f"{type(default).__name__} that `{name}` defaults to",
-            "give the parameter another name, or wrap the call in a `lambda`",
-        )
 
 
 def _names(functions: Sequence[Callable[..., object]]) -> list[str]:

@@ -191,8 +191,8 @@ def test_the_bug_is_found_and_its_fix_passes(server, form, path):
         search(server, form, path, is_fixed=False, runs=8)
     with notes.collected_coverage() as lines:
         search(server, form, path, is_fixed=True, runs=8)
-    assert "crashed at" in lines[0]
-    assert "no fault could strike" not in lines[0]
+    assert "crashed at" in lines[0].tried
+    assert "no fault could strike" not in lines[0].tried
 
 
 @pytest.mark.long
@@ -224,5 +224,5 @@ def test_the_example_in_the_guide_passes_and_fails_as_it_says(server):
             names["test_the_counter_always_expires"](client)
 
     run(example)
-    with pytest.raises(AssertionError, match="crashes"):
+    with pytest.raises(AssertionError, match="failed with 1 fault"):
         run(re.sub(r"store\.pipeline.*", handler, example))

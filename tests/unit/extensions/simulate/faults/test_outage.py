@@ -27,14 +27,13 @@ def read_with_a_broken_handler():
     return value
 
 
-def test_the_default_faults_reach_an_error_handler():
+def test_an_outage_reaches_an_error_handler():
     with pytest.raises(UnboundLocalError, match="outage: read_with_a_broken_handler loses"):
-        simulate(read_with_a_broken_handler, redis=True, runs=200)
+        simulate(read_with_a_broken_handler, redis=True, runs=200, faults=["outage"])
 
 
-def test_an_explicit_list_of_faults_has_no_outage():
-    faults = ["lost-request", "lost-reply", "app-pause", "app-crash"]
-    outcomes = simulate(read_with_a_broken_handler, redis=True, runs=60, faults=faults)
+def test_the_default_faults_have_no_outage():
+    outcomes = simulate(read_with_a_broken_handler, redis=True, runs=60)
     assert not any(outcome.error for outcome in outcomes)
 
 

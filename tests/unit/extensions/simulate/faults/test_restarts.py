@@ -89,7 +89,7 @@ def test_the_systematic_search_strikes_after_each_write():
     with notes.collected_coverage() as lines:
         test()
     assert lists[-4:] == [b"ab", b"b", b"ab", b"a"]
-    assert lines == [
+    assert [line.tried for line in lines] == [
         "8 random runs; restarted Redis after 2 of 2 writes, failed over after 2 of 2 writes"
     ]
 

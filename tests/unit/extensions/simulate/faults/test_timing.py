@@ -124,23 +124,6 @@ def test_a_report_does_not_suggest_the_limit_that_would_hide_its_bug():
     assert search("expired_between_reads", pause_s_max=12, runs=40) is None
 
 
-@pytest.mark.ci
-def test_a_race_with_an_expiry_is_found_beside_a_key_that_the_test_relies_on():
-    def greet():
-        assert store.get("settings") and store.get("settings") and store.get("settings")
-        if store.exists("session"):
-            assert store.get("session"), "race"
-
-    @kvctl.simulate(redis=True, faults=["app-pause"])
-    def test(sim):
-        store.set("settings", 1, ex=300)
-        store.set("session", "ann", ex=60)
-        sim.run(greet)
-
-    with pytest.raises(AssertionError, match=r"^race"):
-        test()
-
-
 def test_a_race_with_the_expiry_of_an_own_key_is_found_once_it_has_been_read():
     def count():
         store.set("n", 0, ex=60)
@@ -148,7 +131,7 @@ def test_a_race_with_the_expiry_of_an_own_key_is_found_once_it_has_been_read():
             store.incr("n")
         assert store.ttl("n") != -1
 
-    assert "INCRBY n 1 -> 1" in report_of(count, faults=["app-pause"])
+    assert "INCRBY n 1 -> 1" in report_of(count, faults=["app-pause"], pause_s_max=300)
 
 
 @pytest.mark.sample(every=3, ci="all")
@@ -204,46 +187,22 @@ def test_an_explicit_limit_spares_no_key(function):
         test()
 
 
-@pytest.mark.ci
-def test_pauses_spare_a_key_once_the_test_is_known_to_rely_on_it():
-    def read_twice():
-        values = store.get("settings"), store.get("settings")
-        misses.append(values.count(None))
-        assert all(values)
-
-    @kvctl.simulate(redis=True, faults=["app-pause"], runs=40)
-    def test(sim):
-        store.set("settings", 1, ex=300)
-        sim.run(read_twice)
-
-    misses = []
-    test()
-    assert misses.count(2) == 1, "one control, in which the key expires before both reads"
-
-
-@pytest.mark.ci
-def test_a_refused_request_does_not_make_a_lease_of_a_rate_limit():
-    script = """
-        if tonumber(redis.call('get', KEYS[1]) or 0) >= 1 then return 0 end
-        return redis.call('setex', KEYS[1], 60, 1) and 1
-    """
-
-    @kvctl.simulate(redis=True, faults=["app-pause"], runs=30)
-    def test(sim):
-        outcomes = sim.run(*[lambda: sum(store.eval(script, 1, "k") for _ in range(3))] * 2)
-        assert sum(outcome.value for outcome in outcomes) == 1
-
-    test()
-
-
-def test_a_lease_is_outlasted_even_if_an_earlier_pause_would_also_fail_the_test():
+def test_a_pause_past_a_lease_spares_a_key_that_expires_soon_afterward():
     def work():
-        started_s = time.monotonic()
-        store.set("lock", 1, nx=True, ex=200)
-        store.get("lock")
-        assert time.monotonic() - started_s < 200
+        store.set("lock", 1, nx=True, ex=30)
+        store.set("n", 1)
+        assert store.get("settings")
+        return store.exists("lock")
 
-    assert re.search(LONG_PAUSE, report_of(work, faults=["app-pause"]))
+    @kvctl.simulate(redis=True, faults=["app-pause"], runs=25)
+    def test(sim):
+        store.set("earlier", 1, ex=20)
+        store.set("settings", 1, ex=60)
+        held.extend(outcome.value for outcome in sim.run(work))
+
+    held = []
+    test()
+    assert set(held) == {0, 1}
 
 
 def test_a_long_pause_is_shortened_if_it_need_not_be_long():

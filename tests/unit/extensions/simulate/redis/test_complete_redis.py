@@ -209,11 +209,10 @@ def test_without_fakeredis_the_gateway_says_how_to_install_it(monkeypatch):
 
 
 @pytest.mark.ci
-def test_a_parameter_that_may_not_expect_a_client_is_reported():
-    with pytest.warns(RuntimeWarning, match="`ttl`"):
-        assert values(lambda ttl=None: store.set("k", 1) and ttl.get("k").value)[0] == b"1"
-    with pytest.warns(RuntimeWarning, match="in place of the Redis that `client`"):
-        values(lambda client=store: client.get("k"))
+def test_a_parameter_that_may_not_expect_a_client_keeps_its_default():
+    assert values(lambda ttl=None: store.set("k", 1, ex=ttl) and store.ttl("k"))[0] == -1
+    assert values(lambda client=store: client.incr("n"))[0] == 1
+    assert values(lambda client=None: store.set("k", 1) and client.get("k").value)[0] == b"1"
     with pytest.raises(AttributeError, match="passes kvctl's client"):
         values(lambda client: client.incr("n"))
 

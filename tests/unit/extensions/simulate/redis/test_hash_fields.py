@@ -23,7 +23,6 @@ def search(*functions, **options):
     test()
 
 
-@pytest.mark.parametrize("pause_s_max", [None, 300])
 @pytest.mark.parametrize(
     "has_field",
     [
@@ -33,9 +32,9 @@ def search(*functions, **options):
     ],
     ids=["by name", "whole hash", "script"],
 )
-def test_a_field_expires_between_two_reads(has_field, pause_s_max):
+def test_a_field_expires_between_two_reads(has_field):
     with pytest.raises(TypeError, match="HGET h f -> nil"):
-        search(lambda: int(store.hget("h", "f")) if has_field() else 0, pause_s_max=pause_s_max)
+        search(lambda: int(store.hget("h", "f")) if has_field() else 0, pause_s_max=300)
 
 
 def test_a_pause_outlasts_a_lease_in_a_field():

@@ -107,7 +107,7 @@ def test_time_travel_inside_a_run_is_refused(library, name) -> None:
 
 
 def test_monkeypatched_sleep_affects_neither_later_runs_nor_later_tests() -> None:
-    @kvctl.simulate(runs=1)
+    @kvctl.simulate(runs=1, faults=[])
     def test(sim, monkeypatch):
         sleep = time.sleep
         monkeypatch.setattr(time, "sleep", lambda seconds: sleep(seconds / 2))
@@ -125,13 +125,12 @@ def test_simulated_time_overrides_the_mock_of_a_fixture(monkeypatch) -> None:
     assert time.time() == 7
 
 
-def test_replaced_datetime_class_warns(monkeypatch) -> None:
+def test_simulated_time_overrides_a_replaced_datetime_class(monkeypatch) -> None:
     kvctl.simulate()  # Import the simulator before the class is replaced.
     fake = type("FakeDatetime", (datetime,), {})
     for module in "datetime", "_datetime":
         monkeypatch.setattr(f"{module}.datetime", fake)
-    with pytest.warns(RuntimeWarning, match="`datetime` is mocked"):
-        assert round(simulate(lambda: Order().wall_s)[0].value) == START_S
+    assert round(simulate(lambda: Order().wall_s)[0].value) == START_S
 
 
 @pytest.mark.slow

@@ -7,7 +7,6 @@ import socket
 import sys
 import threading
 import time
-import warnings
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
@@ -30,7 +29,7 @@ pytestmark = [
     pytest.mark.filterwarnings("error"),
     pytest.mark.usefixtures("no_earlier_garbage"),
 ]
-FOUND, WARNED, REFUSED = "found", "warned", "refused"
+FOUND, UNTESTED, REFUSED = "found", "warned", "refused"
 
 
 @pytest.fixture
@@ -191,7 +190,7 @@ def django_client(sync_view):
         yield call
 
 
-OWN_THREAD, SHARED_THREAD = (FOUND, FOUND, FOUND), (FOUND, WARNED, REFUSED)
+OWN_THREAD, SHARED_THREAD = (FOUND, FOUND, FOUND), (FOUND, UNTESTED, REFUSED)
 WAYS = {
     "executor": (executor, OWN_THREAD),
     "to_thread": (partial(awaiting, lambda job: asyncio.to_thread(job)), OWN_THREAD),  # noqa: PLW0108
@@ -242,7 +241,7 @@ def test_no_way_passes_silently_or_reaches_the_server(server, way, place, result
         pass
     expected = {
         FOUND: pytest.raises(AssertionError, match="the counter never expires"),
-        WARNED: pytest.warns(RuntimeWarning, match="no fault struck the code under test"),
+        UNTESTED: pytest.raises(kvctl.SimulationError, match="no fault could strike"),
         REFUSED: pytest.raises(kvctl.SimulationError, match="tried to use a real Redis server"),
     }
     with expected[result]:
@@ -334,18 +333,14 @@ def test_logging_and_an_unrelated_thread_are_left_alone(server):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(("network", "warning_count"), [("warn", 2), ("allow", 1)])
-def test_other_network_policies_let_the_work_through(server, network, warning_count):
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", RuntimeWarning)
-        search(queue_worker, "before", server.client(), network=network)
+def test_allowing_the_network_lets_the_work_through_but_no_fault_strikes_it(server):
+    with pytest.raises(kvctl.SimulationError, match="left their work to the thread 'worker'"):
+        search(queue_worker, "before", server.client(), network="allow")
     assert server.commands > 0
-    assert len(caught) == warning_count
-    assert "the thread 'worker' from before the test" in str(caught[0].message)
 
 
 @pytest.mark.ci
-def test_a_thread_that_polls_a_list_causes_a_warning(server):
+def test_a_thread_that_polls_a_list_fails_the_test(server):
     jobs, stopping = [], threading.Event()
 
     def poll():
@@ -353,23 +348,23 @@ def test_a_thread_that_polls_a_list_causes_a_warning(server):
             while jobs:
                 jobs.pop()()
 
-    with running(poll, stopping.set), pytest.warns(RuntimeWarning, match="no fault struck"):
+    with running(poll, stopping.set), pytest.raises(kvctl.SimulationError, match="no fault could"):
         search(lambda: nullcontext(call_through(jobs.append)), "before", server.client())
 
 
 @pytest.mark.ci
-def test_a_test_without_faults_gets_no_warning(server):
+def test_a_test_without_faults_may_leave_its_work_to_a_thread(server):
     search(queue_worker, "test", server.client(), faults=[])
 
 
 @pytest.mark.ci
-def test_the_warning_also_applies_to_a_cluster():
+def test_work_in_a_thread_of_the_test_also_fails_a_cluster_test():
     @kvctl.simulate(runs=1)
     def test(sim):
         with queue_worker() as call:
             sim.run(lambda: call(lambda: write(sim.client())))
 
-    with pytest.warns(RuntimeWarning, match="no fault struck the code under test"):
+    with pytest.raises(kvctl.SimulationError, match="no fault could strike"):
         test()
 
 
@@ -385,4 +380,6 @@ def test_the_coverage_line_counts_the_requests_that_no_fault_could_strike(server
 
     with notes.collected_coverage() as lines:
         test()
-    assert lines[0].endswith("; no fault could strike 2 requests that the test's own threads sent")
+    assert lines[0].tried.endswith(
+        "; no fault could strike 2 requests that the test's own threads sent"
+    )

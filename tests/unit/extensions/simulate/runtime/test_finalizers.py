@@ -83,7 +83,7 @@ def test_the_garbage_of_a_run_is_finalized_on_its_own_server(host, server, fate)
         assert client.exists("lease")
 
     if fate == "in a traceback":
-        with pytest.warns(RuntimeWarning, match="work never returned"):
+        with pytest.raises(kvctl.SimulationError, match="work never returned"):
             test()
     else:
         test()

@@ -2,7 +2,6 @@
 
 import asyncio
 import socket
-import time
 from contextlib import suppress
 
 import pytest
@@ -31,11 +30,21 @@ def received(listener, connection):
         return stream.read()
 
 
-def test_run_that_uses_only_the_network_fails_at_once(listener, connection) -> None:
-    expected = rf"127.0.0.1:{listener.getsockname()[1]}\) at test_network_guard.py:\d+, and the run"
+@pytest.mark.parametrize("redis", [False, True])
+def test_the_network_is_denied_by_default(listener, connection, redis) -> None:
+    def charge(client):
+        write(client)
+        connection.sendall(b"charge")
+
+    expected = rf"127.0.0.1:{listener.getsockname()[1]}\) at test_network_guard.py:\d+"
     with pytest.raises(kvctl.SimulationError, match=expected):
-        simulate(lambda: connection.sendall(b"x"), runs=200)
-    assert received(listener, connection) == b"x"
+        simulate(charge, redis=redis)
+    assert received(listener, connection) == b""
+
+
+def test_no_policy_only_warns() -> None:
+    with pytest.raises(kvctl.InvalidRequestError, match="network"):
+        simulate(write, network="warn")
 
 
 def test_new_connections_are_detected(listener) -> None:
@@ -46,19 +55,7 @@ def test_new_connections_are_detected(listener) -> None:
     for function in connect, lambda: socket.create_connection(listener.getsockname()).close():
         with pytest.raises(kvctl.SimulationError, match="real network"):
             simulate(function)
-        assert simulate(function, network="allow")[0].ok
-
-
-def test_network_beside_requests_warns_once_even_if_a_crash_precedes_them(connection) -> None:
-    def notify(client):
-        connection.send(b"x")
-        time.sleep(0.1)
-        write(client)
-
-    with pytest.warns(RuntimeWarning, match="notify used the real network") as caught:
-        simulate(notify, replay="0 1.1:app-crash")
-    lines = [(item.filename, item.lineno) for item in caught if item.category is RuntimeWarning]
-    assert lines == [(__file__, notify.__code__.co_firstlineno + 1)]
+        assert simulate(function, network="allow", faults=[])[0].ok
 
 
 def test_denied_io_sends_nothing_and_cannot_be_swallowed(listener, connection) -> None:
@@ -77,4 +74,4 @@ def test_denied_io_sends_nothing_and_cannot_be_swallowed(listener, connection) -
 def test_socket_pair_is_not_a_network() -> None:
     left, right = socket.socketpair()
     with left, right:
-        assert simulate(lambda: left.send(b"x"), network="deny")[0].ok
+        assert simulate(lambda: left.send(b"x"), faults=[])[0].ok

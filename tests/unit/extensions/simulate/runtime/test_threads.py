@@ -146,21 +146,28 @@ LOCKS = {
 
 @pytest.mark.sample(every=8, ci="all")
 @pytest.mark.parametrize("name", LOCKS)
-def test_a_lock_can_be_held_across_a_request(name):
-    @kvctl.simulate(runs=1)
-    def test(sim):
-        def add(client):
-            with lock:
-                client.put("n", str(int(client.get("n").value or 0) + 1))
+def test_a_lock_can_be_held_across_a_request_but_not_shared_by_functions(name):
+    def add():
+        client = kvctl.connect()
+        with locks[-1]:
+            client.put("n", str(int(client.get("n").value or 0) + 1))
 
-        locks.append(lock := LOCKS[name]())
-        sim.run(add, add, add)
+    def add_in_threads():
+        with ThreadPoolExecutor(3) as pool:
+            for future in [pool.submit(add) for _ in range(3)]:
+                future.result()
+
+    @kvctl.simulate(runs=1)
+    def test(sim, functions):
+        locks.append(LOCKS[name]())
+        sim.run(*functions)
         assert sim.client().get("n").value == b"3"
 
     locks = []
-    with pytest.warns(RuntimeWarning, match="waited for another function's lock at test_threads"):
-        test()
-    with locks[0]:  # It also works after its run.
+    test([add_in_threads])
+    with pytest.raises(kvctl.SimulationError, match="another function's lock at test_threads"):
+        test([add, add, add])
+    with locks[-1]:  # It also works after its run.
         assert type(GLOBAL_LOCK) is type(Account().lock) is type(threading.Lock())
 
 
@@ -224,7 +231,7 @@ def test_a_real_thread_can_end_a_wait():
     ("fault", "expected"), [("app-pause:9s", [1, 11, 12, 13]), ("app-crash", [1])]
 )
 def test_a_fault_affects_every_thread(fault, expected):
-    @kvctl.simulate(runs=1, replay=f"0 1.2:{fault}")
+    @kvctl.simulate(faults=[], runs=1, replay=f"0 1.2:{fault}")
     def test(sim):
         def tick():
             for _ in range(4):

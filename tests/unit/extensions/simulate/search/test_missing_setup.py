@@ -12,7 +12,6 @@ import redis
 import redis.asyncio
 
 import kvctl
-from kvctl.extensions.simulate.notes import collected_notes
 from tests.support.redis_stand_in import redis_stand_in
 
 pytest.importorskip("fakeredis")
@@ -42,7 +41,7 @@ async def stock_async(client):
 
 
 def run_case(store, set_up, prepare=lambda store: None, **options):
-    """Run a test with unittest alone. Return its notes, and the tracebacks of its errors."""
+    """Run a test with unittest alone. Return the tracebacks of its errors."""
 
     class Case(unittest.TestCase):
         def setUp(self):
@@ -54,20 +53,18 @@ def run_case(store, set_up, prepare=lambda store: None, **options):
             sim.run(lambda: store.decr("stock"))
             store.delete("stock")
 
-    with collected_notes() as notes:
-        result = Case("test").run()
-    return notes, [text for _, text in result.errors + result.failures]
+    result = Case("test").run()
+    return [text for _, text in result.errors + result.failures]
 
 
 @pytest.mark.parametrize("kind", [True, "gateway"])
-def test_the_note_names_the_key_and_the_line_to_move(server, kind):
+def test_the_error_names_the_key_and_the_line_to_move(server, kind):
     def check_empty(store):
         assert store.get("stock") is None
 
     methods = dict(vars(redis.connection.AbstractConnection))
-    [note], errors = run_case(server.client(), stock, check_empty, redis=kind)
-    assert re.search(rf"'stock'.* test_missing_setup.py:{stock.__code__.co_firstlineno + 1}", note)
-    assert errors == []
+    [error] = run_case(server.client(), stock, check_empty, redis=kind)
+    assert re.search(rf"'stock'.* test_missing_setup.py:{stock.__code__.co_firstlineno + 1}", error)
     assert vars(redis.connection.AbstractConnection) == methods
 
 
@@ -86,15 +83,15 @@ def test_the_note_names_the_key_and_the_line_to_move(server, kind):
         ("SET stock 1; FLUSHALL", 0),
     ],
 )
-def test_only_a_key_that_the_setup_leaves_gets_a_note(server, commands, count):
+def test_only_a_key_that_the_setup_leaves_fails_the_test(server, commands, count):
     def set_up(store):
         pipeline = store.pipeline(transaction=False)
         for command in commands.split(";"):
             pipeline.execute_command(*command.split())
         pipeline.execute()
 
-    notes, errors = run_case(server.client(), set_up)
-    assert (len(notes), errors) == (count, [])
+    errors = run_case(server.client(), set_up)
+    assert ["starts empty" in error for error in errors] == [True] * count
 
 
 @pytest.mark.parametrize(
@@ -107,12 +104,8 @@ def test_only_a_key_that_the_setup_leaves_gets_a_note(server, commands, count):
     ],
     ids=["set", "set-if-missing", "delete", "flush"],
 )
-def test_a_key_that_the_test_prepares_gets_no_note(server, prepare):
-    assert run_case(server.client(), stock, prepare) == ([], [])
-
-
-def test_the_note_can_be_silenced(server):
-    assert run_case(server.client(), stock, notes=False) == ([], [])
+def test_a_key_that_the_test_prepares_is_accepted(server, prepare):
+    assert run_case(server.client(), stock, prepare) == []
 
 
 def test_asyncio_and_valkey_clients_are_observed(server):
@@ -121,13 +114,13 @@ def test_asyncio_and_valkey_clients_are_observed(server):
         lambda _: asyncio.run(stock_async(server.client(redis.asyncio))),
         lambda _: stock(server.client(valkey)),
     ):
-        notes, errors = run_case(server.client(), set_up)
-        assert (len(notes), errors) == (1, [])
+        [error] = run_case(server.client(), set_up)
+        assert "starts empty" in error
 
 
 def test_a_setup_without_a_server_says_why_it_needs_one(refusing_url):
     for set_up in stock, lambda _: asyncio.run(stock_async(redis.asyncio.from_url(refusing_url))):
-        _, [error] = run_case(redis.from_url(refusing_url), set_up)
+        [error] = run_case(redis.from_url(refusing_url), set_up)
         assert error.count("hint: `kvctl.simulate`") == 1
 
 
@@ -193,14 +186,14 @@ def test_ordinary_down(down):
 """
 
 
-def test_pytest_notes_the_keys_of_each_tests_own_fixtures(server, refusing_url, tmp_path):
+def test_pytest_reports_the_keys_of_each_tests_own_fixtures(server, refusing_url, tmp_path):
     project = PROJECT.format(port=server.server_address[1], refusing_url=refusing_url)
     (tmp_path / "test_project.py").write_text(project)
     command = sys.executable, "-m", "pytest", "--tb=short", "-rN"
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "5 passed, 2 errors" in result.stdout
-    errors, _, notes = result.stdout.partition("kvctl.simulate notes")
+    assert "3 failed, 2 passed, 2 errors" in result.stdout
+    errors, _, failures = result.stdout.partition("FAILURES")
     names = ["shared", "own", "class"]
-    assert re.findall(r"::test_(\w+)", notes) == re.findall(r"'(\w+)'", notes) == names
+    assert re.findall(r"test_(\w+) _", failures) == re.findall(r"'(\w+)', ", failures) == names
     simulated, _, ordinary = errors.partition("test_ordinary_down")
     assert (simulated.count("hint:"), ordinary.count("hint:")) == (1, 0)

@@ -17,7 +17,7 @@ def test_class_is_rejected() -> None:
         kvctl.simulate(runs=1)(unittest.TestCase)
 
 
-@kvctl.simulate(runs=1)
+@kvctl.simulate(runs=1, faults=[])
 @mock.patch("os.getlogin")
 def test_each_run_gets_a_fresh_mock(sim, getlogin, tmp_path) -> None:
     sim.run(lambda: os.getlogin() and tmp_path.is_dir())
@@ -25,7 +25,7 @@ def test_each_run_gets_a_fresh_mock(sim, getlogin, tmp_path) -> None:
 
 
 class TestMethod(unittest.TestCase):
-    @kvctl.simulate(runs=1)
+    @kvctl.simulate(runs=1, faults=[])
     @mock.patch("os.getlogin")
     @mock.patch("os.getloadavg")
     def test_mocks_can_precede_sim(self, getloadavg, getlogin, sim) -> None:

@@ -90,7 +90,7 @@ class TestBesidePytestFeatures:
 
         test()
 
-    @kvctl.simulate(runs=1)
+    @kvctl.simulate(runs=1, faults=[])
     @pytest.mark.parametrize("value", [7])
     def test_method_gets_fixtures_and_parameters(self, tmp_path, sim, value) -> None:
         assert sim.run(lambda: (value, tmp_path.is_dir()))[0].value == (7, True)
@@ -128,7 +128,7 @@ numbers = itertools.count()
         pytest.param(spin, {"stall_s": 1}, "simulator at test_simulate.py", marks=pytest.mark.slow),
         (generator, {}, "generator functions"),
         (lambda: None, {"redis": True}, "sent no Redis command"),
-        (unavailable, {}, "no function completed"),
+        (unavailable, {}, "never returned"),
         (lambda: write(cached_client()), {}, "outside the run that created it"),
         (lambda client: client.get(str(next(numbers))), {}, "differently on replay"),
         (None, {}, "takes one or more functions"),
@@ -137,11 +137,6 @@ numbers = itertools.count()
 def test_code_that_cannot_be_simulated_gets_an_error(function, options, message) -> None:
     with pytest.raises(kvctl.SimulationError, match=message):
         simulate(function, **options)
-
-
-def test_function_that_never_returns_gets_a_warning() -> None:
-    with pytest.warns(RuntimeWarning, match="unavailable never returned"):
-        simulate(unavailable, write)
 
 
 def test_client_is_passed_only_to_a_parameter_that_expects_it() -> None:

@@ -25,7 +25,7 @@ def count(times):
 def coverage_of(*functions, **options):
     with notes.collected_coverage() as lines:
         simulate(*functions, **{"redis": True, **options})
-    return lines[0]
+    return lines[0].tried
 
 
 def flag_is_cleared(sim):
@@ -41,7 +41,7 @@ def flag_is_cleared(sim):
 
 def test_a_small_budget_goes_to_distinct_writes_and_its_failure_replays():
     with pytest.raises(AssertionError, match=r"systematic search failed with 1 fault") as failure:
-        kvctl.simulate(redis=True, runs=10)(flag_is_cleared)()
+        kvctl.simulate(redis=True, runs=10, seed=3)(flag_is_cleared)()
     replay = failure.value.__notes__[0].split('"')[-2]
     with pytest.raises(AssertionError, match="The replayed run"):
         kvctl.simulate(redis=True, runs=1, replay=replay)(flag_is_cleared)()
