@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_typed
 from kvctl.dashboard.actions.syntax import other_cluster_error, shell_only_error
-from kvctl.text.shell_split import split_command_line
+from kvctl.text.shell_script import split_command_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
@@ -30,10 +30,7 @@ _SEE_HELP = "type `:help` to list the commands"
 
 def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> ResolvedCommand:
     """Resolve a typed line to an action. Raise `InvalidRequestError` if the line is invalid."""
-    try:
-        words = split_command_line(text)
-    except ValueError as error:
-        raise InvalidRequestError("unterminated quoted string") from error
+    words = split_command_line(text)
     words = _strip_cluster_option(words[1:] if words[:1] == ["kvctl"] else words, view)
     if not words:
         raise InvalidRequestError("missing command", hint=_SEE_HELP)

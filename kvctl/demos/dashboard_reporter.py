@@ -30,7 +30,7 @@ from kvctl.paths.selection import is_temporary_home
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
-from kvctl.text.shell_split import split_command_line
+from kvctl.text.shell_script import split_command_line
 
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
 

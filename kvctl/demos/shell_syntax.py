@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 
-_QUOTED = re.compile(r"""'[^']*' | "(?:[^"\\]+|\\.)*+" | \\.""", re.VERBOSE | re.DOTALL)
+from kvctl.text.shell_script import read_command_line
+
 _OPERATOR = re.compile(r"&& | \|\|? | (?:^[0-9&])?[<>]{1,3} | [;&]$", re.VERBOSE)
 _LINK = re.compile(r"(?![0-9]>)[^<>|&;]+(?:<>|>)[^<>|&;/]+")
 
@@ -13,7 +14,7 @@ def find_shell_operator(line: str) -> str | None:
     """Return the first unquoted redirection, pipe or command separator in a command line."""
     takes_links = False
     previous = ""
-    for word in _QUOTED.sub("_", line).split():
+    for word in read_command_line(line).unquoted:
         takes_links = takes_links or (previous, word) == ("kvctl", "link")
         previous = word
         if takes_links and _LINK.fullmatch(word):

@@ -16,8 +16,8 @@ from kvctl.demos.shell_syntax import find_shell_operator
 from kvctl.demos.step_commands import runs_program
 from kvctl.demos.variables import Variables, check_name, check_variables_defined
 from kvctl.text.durations import parse_duration
-from kvctl.text.shell_split import split_posix
-from kvctl_node.errors import ConfigError
+from kvctl.text.shell_script import split_command_line
+from kvctl_node.errors import ConfigError, InvalidRequestError
 
 LINES_MAX = 100_000
 COUNTER = "n"
@@ -131,10 +131,10 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def arguments(self) -> list[str]:
         """The unexpanded arguments after `kvctl`. Raises `ConfigError` if `run` is invalid."""
         try:
-            tokens = split_posix(self.run)
-        except ValueError as error:
+            tokens = split_command_line(self.run)
+        except InvalidRequestError as error:
             raise ConfigError(
-                f"cannot parse command {self.run!r}: {lower_first(str(error))}"
+                f"cannot parse command {self.run!r}: {error.message}", hint=error.hint
             ) from error
         if tokens[:1] != ["kvctl"] or len(tokens) < 2:
             raise ConfigError(
@@ -171,10 +171,11 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 hint="use `cassandra`, or omit `engine` to use the scenario's main cluster",
             )
         self._check_action()
+        arguments = self.arguments if self.run else []
         if not self.workload:
-            self.check_output_fields(self.arguments if self.run else [])
+            self.check_output_fields(arguments)
         checks = (*self.check, *self.require)
-        check_variables_defined((self.say, self.run, self.dashboard), known)
+        check_variables_defined((self.say, *arguments, self.dashboard), known)
         if self.dashboard:
             parse_view(self.dashboard)
         templates = [

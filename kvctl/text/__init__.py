@@ -7,8 +7,8 @@
 * `code_spans`: keeps inline code on one line when a library wraps the text.
 * `command_hints`: builds the kvctl commands that hints suggest.
 * `install_hints`: builds the commands that install optional packages.
-* `shell_split`: splits a command line into arguments.
-* `shell_script`: reads shell-quoted commands from a stream.
+* `shell_script`: splits a command line, or a stream of them, into arguments.
+* `ansi_c`: decodes the shell's `$'...'` quoting.
 * `dashes`: recognizes an option whose hyphens were replaced with a dash.
 * `node_names`: parses, sorts, joins and abbreviates lists of node names.
 * `store_url`: parses the URL of an external store, and redacts its password.

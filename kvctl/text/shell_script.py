@@ -1,32 +1,39 @@
-"""Reading of shell-quoted commands from a stream, one per line.
+"""Splitting of shell-quoted commands into words, without running a shell.
 
-Quotes, escapes, comments and line continuations follow bash, and nothing is expanded. Unlike in
-bash, a carriage return at the end of a line is ignored, unless it is quoted. Each line is scanned
-once, and a command is yielded before the next line is read.
+`kvctl batch`, the dashboard's prompt, scenarios and the lab all use these rules. Quotes, escapes,
+comments and line continuations follow bash. The differences are:
+
+* Nothing is expanded: `$(...)`, `*` and `~` are literal text.
+* A line ends with LF, CRLF or CR.
+* Operators such as `>` are text, as in the link `n1>n2`. A caller that rejects them searches
+  `ScriptCommand.unquoted`.
+* Quotes that are evidently part of the data, which bash would silently remove, are an error. No
+  quoting function produces them.
+
+Each line is scanned once, and a command is yielded before the next line is read.
 """
 
 from __future__ import annotations
 
-import os
+import io
 import re
+import sys
 from codecs import BOM_UTF8
-from collections.abc import Iterator
-from enum import Enum, auto
+from collections.abc import Iterator, Sequence
 from typing import BinaryIO, NamedTuple
 
-from kvctl.text.shell_split import decode_ansi_c
+from kvctl.text.ansi_c import decode_ansi_c
 from kvctl_node.errors import InvalidRequestError
 
 COMMAND_BYTES_MAX = 128 * 1024 * 1024
 """The limit that keeps an unclosed quote from buffering an endless stream."""
 
 _UNQUOTED_TOKEN = re.compile(
-    rb"""(?P<space>[ \t]+|\r?\n|\r\Z)
+    rb"""(?P<space>[ \t\r\n]+)
     | (?P<quote>\$?['"])
-    | (?P<continuation>\\(?:\r?\n|\Z))
+    | (?P<continuation>\\(?:\r\n?|\n|\Z))
     | \\(?P<escaped>.)
-    | (?P<operator>[;&|<>]+)
-    | (?P<plain>[^ \t\r\n'"\\$;&|<>]+|.)""",
+    | (?P<plain>[^ \t\r\n'"\\$]+|\$\$?)""",
     re.VERBOSE | re.DOTALL,
 )
 _DOUBLE_QUOTED = re.compile(rb'(?:[^"\\]+|\\.?)*+', re.DOTALL)
@@ -38,124 +45,147 @@ _QUOTED_TEXT = {
 }
 """For each opening quote, the text up to the closing quote or the end of the line."""
 _DOUBLE_QUOTED_ESCAPE = re.compile(rb'\\(?:(["\\$`])|\n)')
-_WORD_CHARACTER = re.compile(rb"[\w\x80-\xff]")
+_LETTER = re.compile(rb"[\w\x80-\xff]")
 _JSON_START = re.compile(rb"(--[\w-]+=)?[{\[]")
-_COMMAND_AFTER_CR = re.compile(rb"\r[ \t]*[^#\s]")
-
-
-class QuotingMistake(Enum):
-    """Valid quoting that is probably unintended, and that no quoting function produces."""
-
-    UNQUOTED_JSON = auto()
-    """The double quotes of a JSON value act as shell quotes, as in `{"a":1}` or `"{"a":1}"`."""
-    STRAY_QUOTE = auto()
-    """Quoted text spans lines, and starts or ends inside a word such as `O'Brien`."""
+_ESCAPE_HINT = r"escape the quote with a backslash, as in `O\'Brien`"
 
 
 class ScriptCommand(NamedTuple):
-    """The words of one command, decoded like `sys.argv`."""
+    """One command of a script."""
 
     words: list[str]
-    operator: str = ""
-    """The first unquoted shell operator, such as `;` or `>`, if there is one."""
-    is_terminated: bool = True
-    """Whether a newline ends the command."""
-    mistakes: tuple[QuotingMistake, ...] = ()
+    unquoted: list[str]
+    """The same words, with `_` in place of each quoted or escaped part."""
+    mistake: InvalidRequestError | None = None
+    """The reason why the command must not run, if its quotes are evidently part of the data."""
+
+
+def read_command_line(text: str) -> ScriptCommand:
+    """Read a single command, in which a line break only separates words.
+
+    Raise `InvalidRequestError` if the quoting is invalid.
+    """
+    joined = ScriptCommand([], [])
+    stream = io.BytesIO(text.encode("utf-8", "surrogateescape"))
+    for command in ScriptReader(stream, encoding="utf-8"):
+        if command.mistake:
+            raise command.mistake
+        joined.words.extend(command.words)
+        joined.unquoted.extend(command.unquoted)
+    return joined
+
+
+def split_command_line(text: str) -> list[str]:
+    """Return the words of a single command, or raise `InvalidRequestError`."""
+    return read_command_line(text).words
+
+
+class _Word:
+    """The part of a word that has been read so far."""
+
+    def __init__(self) -> None:
+        self.text = bytearray()
+        self.unquoted = bytearray()
+        self.last_plain = b""
+        """The last character, unless it was quoted or escaped."""
+        self.has_quotes = False
+
+    def add(self, token: re.Match[bytes], text: bytes) -> None:
+        self.text += text
+        self.unquoted += token["plain"] or b"_"
+        self.last_plain = text[-1:] if token["plain"] else b""
+        self.has_quotes |= bool(token["quote"])
 
 
 class ScriptReader:
     """An iterable over a stream's commands, without blank lines and comments.
 
-    Iteration raises `InvalidRequestError` if a command has no end.
+    `command_names` are the words that can start a line. They reveal a stray quote that makes later
+    commands part of a value. By default, words are decoded like `sys.argv`.
+
+    Iteration raises `InvalidRequestError` if the end of a command is missing or in doubt.
     """
 
-    def __init__(self, stream: BinaryIO) -> None:
+    def __init__(
+        self, stream: BinaryIO, command_names: Sequence[str] = (), encoding: str | None = None
+    ) -> None:
         self.line_number = 0
         """The line on which the latest command starts."""
-        self.cr_comment_line: int | None = None
-        """The first line whose comment hides commands that follow a lone carriage return."""
-        self._mistakes: dict[QuotingMistake, None] = {}
         self._stream = stream
+        self._encoding = encoding or sys.getfilesystemencoding()
+        starts = "|".join(["#", *(rf"{name}[ \t]" for name in command_names)])
+        self._script_line = re.compile(rf"[\r\n][ \t]*(?:{starts})".encode())
+        self._mistake: InvalidRequestError | None = None
         self._lines_read = 0
         self._command_bytes = 0
         self._line = b""
         self._position = 0
 
     def __iter__(self) -> Iterator[ScriptCommand]:
-        while True:
-            self.line_number, self._command_bytes = self._lines_read + 1, 0
-            if not self._next_line():
-                return
-            command = self._read_command()
-            if command.words or command.operator:
-                yield command
+        # The wrapper finds every kind of line end, and Latin-1 leaves the bytes unchanged.
+        self._lines = io.TextIOWrapper(self._stream, "latin-1", newline="")
+        try:
+            while True:
+                self.line_number, self._command_bytes = self._lines_read + 1, 0
+                if not self._next_line():
+                    return
+                command = self._read_command()
+                if command.words:
+                    yield command
+        finally:
+            if not self._lines.closed:
+                self._lines.detach()  # Otherwise, the wrapper would close the caller's stream.
 
     def _next_line(self) -> bool:
         """Move to the start of the next line. Return False at the end of the stream."""
-        line = self._stream.readline(COMMAND_BYTES_MAX - self._command_bytes + 1)
+        line = self._lines.readline(COMMAND_BYTES_MAX - self._command_bytes + 1).encode("latin-1")
         self._command_bytes += len(line)
         if self._command_bytes > COMMAND_BYTES_MAX:
             raise InvalidRequestError(
                 f"command is too long: the limit is {COMMAND_BYTES_MAX} bytes",
                 hint="check for an unclosed quote",
             )
-        self._line = line if self._lines_read else line.removeprefix(BOM_UTF8)
+        self._line = line if self._line else line.removeprefix(BOM_UTF8)
         self._position = 0
         self._lines_read += 1
         return bool(line)
 
     def _read_command(self) -> ScriptCommand:
-        words: list[bytearray] = []
-        operator = ""
+        words: list[_Word] = []
         is_in_word = False
-        self._mistakes.clear()
+        self._mistake = None
         while token := _UNQUOTED_TOKEN.match(self._line, self._position):
             self._position = token.end()
-            kind = token.lastgroup
-            if kind == "space":
+            if token["space"]:
                 is_in_word = False
-            elif kind == "operator":
-                operator, is_in_word = operator or token[0].decode(), False
-            elif kind == "continuation":
+            elif token["continuation"]:
                 if not self._next_line():
                     raise InvalidRequestError(
                         "the input ends after a backslash", hint="remove the backslash, or quote it"
                     )
-            elif is_in_word:
-                words[-1] += self._read_text(token, words[-1])
-            elif token[0].startswith(b"#"):
-                if _COMMAND_AFTER_CR.search(self._line, self._position):
-                    self.cr_comment_line = self.cr_comment_line or self._lines_read
+            elif not is_in_word and token[0].startswith(b"#"):
                 break
             else:
-                words.append(bytearray(self._read_text(token, b"")))
-                is_in_word = True
-        decoded = [os.fsdecode(bytes(word)) for word in words]
-        return ScriptCommand(decoded, operator, self._line.endswith(b"\n"), tuple(self._mistakes))
+                if not is_in_word:
+                    words.append(_Word())
+                    is_in_word = True
+                words[-1].add(token, self._read_text(token, words[-1]))
+        return ScriptCommand(
+            [word.text.decode(self._encoding, "surrogateescape") for word in words],
+            [word.unquoted.decode(self._encoding, "surrogateescape") for word in words],
+            self._mistake,
+        )
 
-    def _read_text(self, token: re.Match[bytes], word: bytes | bytearray) -> bytes:
-        """Return the literal text that a token stands for, or that it opens if it is a quote.
-
-        `word` is the text of the current word so far.
-        """
+    def _read_text(self, token: re.Match[bytes], word: _Word) -> bytes:
+        """Return the literal text that a token stands for, or that it opens if it is a quote."""
         quote = token["quote"]
         if quote is None:
             return token["plain"] or token["escaped"]
         text = self._read_quoted(quote)
-        self._note_mistakes(token, word, text)
-        if quote == b"'":
-            return text
-        return decode_ansi_c(text) if quote == b"$'" else _DOUBLE_QUOTED_ESCAPE.sub(rb"\1", text)
-
-    def _note_mistakes(self, quote: re.Match[bytes], word: bytes | bytearray, text: bytes) -> None:
-        """Examine the characters on either side of the quoted text that has just been read."""
-        before = quote.string[quote.start() - 1 : quote.start()]
-        ends_in_word = _WORD_CHARACTER.match(self._line, self._position)
-        if b"\n" in text and (ends_in_word or _WORD_CHARACTER.match(before)):
-            self._mistakes[QuotingMistake.STRAY_QUOTE] = None
-        opens_string = before in (b"{", b"[", b",", b":")
-        if quote[0] == b'"' and (opens_string or ends_in_word) and _JSON_START.match(word or text):
-            self._mistakes[QuotingMistake.UNQUOTED_JSON] = None
+        if quote == b"$'":
+            return decode_ansi_c(text)
+        self._check_quotes(quote, word, text)
+        return text if quote == b"'" else _DOUBLE_QUOTED_ESCAPE.sub(rb"\1", text)
 
     def _read_quoted(self, quote: bytes) -> bytes:
         """Move past the closing quote, which may be on a later line, and return the raw text."""
@@ -167,7 +197,52 @@ class ScriptReader:
             if part.end() < len(self._line):
                 self._position = part.end() + 1
                 return bytes(text)
+            self._lines_read -= self._line.endswith(b"\r")  # A quoted CR is not a line end.
             if not self._next_line():
                 raise InvalidRequestError(
-                    "unclosed quote", hint="quote keys and values with `printf %q` or jq's `@sh`"
+                    "unclosed quote", hint=f"close the quote, or {_ESCAPE_HINT}"
                 )
+
+    def _check_quotes(self, quote: bytes, word: _Word, text: bytes) -> None:
+        """Detect whether the quotes around `text`, which has just been read, are part of the data.
+
+        `word` is the part of the current word that precedes them.
+        """
+        after = self._line[self._position : self._position + 1]
+        outside = [_LETTER.match(word.last_plain), _LETTER.match(after)]
+        inside = [_LETTER.match(text), _LETTER.match(text[-1:])]
+        are_apostrophes = quote == b"'" and all(outside + inside)
+        spans_lines = b"\n" in text or b"\r" in text
+        if spans_lines and (are_apostrophes or (any(outside) and self._script_line.search(text))):
+            # Later quotes may be paired wrongly too, so the script cannot continue.
+            raise InvalidRequestError(
+                "a quote inside a word makes later lines part of one argument", hint=_ESCAPE_HINT
+            )
+        if not word.has_quotes and _are_json_quotes(quote, word, text, after):
+            self._mistake = InvalidRequestError(
+                "unquoted JSON would lose its quotes",
+                hint="""enclose the whole value in single quotes, as in `'{"a":"b"}'`""",
+            )
+        elif are_apostrophes:
+            self._mistake = self._mistake or InvalidRequestError(
+                "unescaped apostrophes would be removed", hint=_ESCAPE_HINT
+            )
+
+
+def _are_json_quotes(quote: bytes, word: _Word, text: bytes, after: bytes) -> bool:
+    """Return True if one of a word's first two quotes opens a JSON string.
+
+    That is the first quote in `{"a":1}`, and the second in `"{"a":1}"`.
+    """
+    if _ends_before_json_string(word.unquoted):
+        return True
+    continues_unquoted = bool(after.strip(b" \t\r\n'\"\\"))
+    return quote == b'"' and continues_unquoted and _ends_before_json_string(word.text + text)
+
+
+def _ends_before_json_string(text: bytes | bytearray) -> bool:
+    """Return True if `text` is the start of a JSON object or array, up to its first string."""
+    if not (_JSON_START.match(text) and text.rstrip().endswith((b"{", b"[", b",", b":"))):
+        return False
+    is_open = text.count(b"{") + text.count(b"[") > text.count(b"}") + text.count(b"]")
+    return is_open and b'"' not in text

@@ -6,14 +6,13 @@ from contextlib import AbstractContextManager, closing, nullcontext
 from pathlib import Path
 from typing import Annotated, BinaryIO
 
-from kvctl.cli.commands.batch_line import LineOutcome, LineRunner
-from kvctl.cli.commands.batch_warnings import QuotingWarnings
+from kvctl.cli.commands.batch_line import ALLOWED_COMMANDS, LineOutcome, LineRunner
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.terminal.streams import is_stdin_piped, open_stdin
+from kvctl.terminal.streams import open_stdin
 from kvctl.text.plural import pluralize
 from kvctl.text.shell_script import ScriptReader
 from kvctl_node.errors import IndeterminateError, InvalidRequestError
@@ -36,9 +35,9 @@ def batch(
     cluster or use `del --prefix`. A batch is not a transaction; to import records, use
     `kvctl load`.
 
-    Quotes and comments work as in bash, but nothing is expanded, and an unquoted ; & | < or > is an
-    error. To pass arbitrary data, put it after `--` and quote it with `printf %q` or jq's `@sh`.
-    After `--`, a value of - is just a dash.
+    Quotes and comments work as in bash, but nothing is expanded. An unquoted ; & | < or > is an
+    error, as are unquoted JSON and a bare apostrophe. To pass arbitrary data, put it after `--` and
+    quote it with `printf %q` or jq's `@sh`. After `--`, a value of - is just a dash.
 
     The batch stops at the first failure, including a `get` of an absent key, and reports that
     line's number and exit code. An unclosed quote stops it even with --keep-going, and a closed
@@ -52,19 +51,17 @@ def batch(
       jq -r '.[] | @sh "incr -- \(.page)"' visits.json | kvctl batch
     """
     run.pin_cluster()
-    tally, warnings = _Tally(), QuotingWarnings(run.out)
+    tally = _Tally()
     with _open_input(file) as stream, closing(LineRunner(run)) as runner:
-        script = ScriptReader(stream)
+        script = ScriptReader(stream, ("kvctl", *ALLOWED_COMMANDS))
         try:
-            is_complete = _run_script(script, runner, tally, warnings, keep_going=keep_going)
+            is_complete = _run_script(script, runner, tally, keep_going=keep_going)
         except KeyboardInterrupt:
             run.out.warn(
                 f"interrupted at line {script.line_number}, whose outcome is unknown; "
                 f"{tally.summary()} before it"
             )
             raise
-    warnings.summarize()
-    _warn_about_line_endings(run, file, script, tally)
     if not tally.failed:
         return ExitCode.DONE
     ending = "finished" if is_complete else f"stopped at line {script.line_number}"
@@ -85,8 +82,6 @@ class _Tally:
         self.succeeded = self.failed = 0
         self.first_failure = ExitCode.DONE
         self.may_have_written = False
-        self.unterminated_write: int | None = None
-        """The line number of a final write that lacks its newline."""
 
     def add(self, outcome: LineOutcome) -> None:
         self.may_have_written |= outcome.may_have_written
@@ -101,43 +96,18 @@ class _Tally:
 
 
 def _run_script(
-    script: ScriptReader,
-    runner: LineRunner,
-    tally: _Tally,
-    warnings: QuotingWarnings,
-    *,
-    keep_going: bool,
+    script: ScriptReader, runner: LineRunner, tally: _Tally, *, keep_going: bool
 ) -> bool:
     """Run the commands, and return True if the end of the input was reached."""
     try:
         for line in script:
-            warnings.check(line, script.line_number)
-            outcome = runner.run(line, script.line_number)
-            tally.add(outcome)
-            if outcome.may_have_written and not line.is_terminated:
-                tally.unterminated_write = script.line_number
+            tally.add(runner.run(line, script.line_number))
             if tally.failed and not keep_going:
                 return False
     except (InvalidRequestError, OSError, MemoryError) as error:  # The input cannot be read.
         tally.add(LineOutcome(runner.report(error, script.line_number)))
         return False
     return True
-
-
-def _warn_about_line_endings(
-    run: Invocation, file: Path, script: ScriptReader, tally: _Tally
-) -> None:
-    if script.cr_comment_line:
-        run.out.warn(
-            f"line {script.cr_comment_line}: the commands after the comment did not run, because a "
-            "carriage return (CR) alone does not end a line",
-            hint=r"convert the line endings with `tr '\r' '\n'`",
-        )
-    if tally.unterminated_write and file == STDIN_PATH and is_stdin_piped():
-        run.out.warn(
-            f"ran line {tally.unterminated_write}, which has no newline and may be truncated",
-            hint="use `COMMAND > FILE && kvctl batch FILE`, which runs nothing if COMMAND fails",
-        )
 
 
 def _open_input(file: Path) -> AbstractContextManager[BinaryIO]:

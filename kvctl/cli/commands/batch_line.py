@@ -6,6 +6,7 @@ differs, which borrows the batch's engine and client.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -42,6 +43,7 @@ CLIENTS_MAX = 4
 _SERVER_CLOCK_TICK_S = 0.001
 _MAY_HAVE_WRITTEN = (ExitCode.DONE, ExitCode.INDETERMINATE, ExitCode.FAILED)
 """The exit codes after which a write may have been applied. Printing its result can fail too."""
+_SHELL_OPERATOR = re.compile(r"[;&|<>]{1,2}")
 _COMMANDS_HINT = f"use one of these commands: {', '.join(ALLOWED_COMMANDS)}"
 
 
@@ -156,9 +158,12 @@ def _find_line_command(words: Sequence[str], given: RawValues) -> tuple[Command 
 
 
 def _check_syntax(line: ScriptCommand) -> None:
-    if line.operator:  # Otherwise, `del a && get b` would delete b.
+    if line.mistake:
+        raise line.mistake
+    # Otherwise, `del a && get b` would delete b.
+    if operator := _SHELL_OPERATOR.search(" ".join(line.unquoted)):
         raise InvalidRequestError(
-            f"shell operator {line.operator[:2]!r} is not available in a batch",
+            f"shell operator {operator[0]!r} is not available in a batch",
             hint="write one command per line, and quote the operator if it is data",
         )
     if "\0" in "".join(line.words):

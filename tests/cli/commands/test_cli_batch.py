@@ -162,41 +162,55 @@ def test_each_line_runs_in_its_own_data_center_and_at_its_own_level(
 
 
 @pytest.mark.parametrize(
-    ("text", "stored", "warning"),
+    "text",
     [
-        ('{"a":"b","n":1}', "{a:b,n:1}", "unquoted JSON"),
-        ('[1,"a"]', "[1,a]", "unquoted JSON"),
-        ('"{"a": 1}"', "{a: 1}", "unquoted JSON"),
-        ("O'Brien\nput b Li\nput c D'Arcy", "OBrien\nput b Li\nput c DArcy", "a quote inside"),
-        ("'tis\nput c D'Arcy", "tis\nput c DArcy", "a quote inside"),
-        ('12"\nput c 7"', "12\nput c 7", "a quote inside"),
-        (r'"{\"a\":1}"', '{"a":1}', ""),
-        ('user:"a b"', "user:a b", ""),
-        ("'a\nput b c'", "a\nput b c", ""),
-        ("prefix'a\nb'", "prefixa\nb", ""),
+        *('{"a":"b","n":1}', '[1,"a"]', '"{"a": 1}"', '"{ "$ref": 1}"', "{'a':'b'}"),
+        *("rock'n'roll", "O'Brien # it's a name"),
     ],
 )
-def test_a_likely_quoting_mistake_runs_with_a_warning(
-    kvctl: Command, simulated: SimulatedStore, text: str, stored: str, warning: str
+def test_a_line_whose_quotes_are_data_does_not_run(
+    kvctl: Command, simulated: SimulatedStore, text: str
 ) -> None:
-    result = kvctl("batch", stdin=f"\nput k {text}\n".encode())
-    assert (result.code, simulated.values("k")) == (0, [stored.encode()])
-    assert f"warning: line 2: {warning}" in result.stderr if warning else not result.stderr
+    script = f"\nput k {text}\nput after 1\n".encode()
+    result = kvctl("batch", "-o", "json", "--keep-going", stdin=script)
+    assert (result.code, line_codes(result), simulated.stored_keys()) == (4, {2: 2}, ["after"])
 
 
-def test_a_repeated_mistake_is_summarized(kvctl: Command, simulated: SimulatedStore) -> None:
-    stderr = kvctl("batch", stdin=b'put a ["x"]\nput b x\n' * 4).stderr
-    assert stderr.count("warning:") == 2
-    assert "3 more commands" in stderr
-
-
-@pytest.mark.parametrize(("ending", "keys"), [(b"\r", []), (b"\r\n", ["a"])])
-def test_a_comment_that_hides_commands_gets_a_warning(
-    kvctl: Command, simulated: SimulatedStore, ending: bytes, keys: list[str]
+@pytest.mark.parametrize("ending", ["\n", "\r"])
+@pytest.mark.parametrize(
+    "text", ["O'Brien\nput b Li\nput c D'Arcy", "'tis\nput c D'Arcy", '12"\nput c 7"']
+)
+def test_a_quote_that_swallows_commands_stops_the_batch(
+    kvctl: Command, simulated: SimulatedStore, text: str, ending: str
 ) -> None:
-    result = kvctl("batch", stdin=ending.join([b"# seed data", b"put a 1", b""]))
-    assert (result.code, simulated.stored_keys()) == (0, keys)
-    assert ("did not run" in result.stderr) == (not keys)
+    script = f"\nput k {text}\nput after 1\n".replace("\n", ending).encode()
+    result = kvctl("batch", "-o", "json", "--keep-going", stdin=script)
+    assert (result.code, line_codes(result), simulated.stored_keys()) == (2, {2: 2}, [])
+
+
+@pytest.mark.parametrize(
+    ("text", "stored"),
+    [
+        (r'"{\"a\":1}"', '{"a":1}'),
+        ('{user}:"a b"', "{user}:a b"),
+        ("'a\nput b c'", "a\nput b c"),
+        ("prefix'a\nb'", "prefixa\nb"),
+    ],
+)
+def test_deliberate_quoting_runs(
+    kvctl: Command, simulated: SimulatedStore, text: str, stored: str
+) -> None:
+    result = kvctl("batch", "-q", stdin=f"put k {text}\n".encode())
+    assert (result.code, result.stderr, simulated.values("k")) == (0, "", [stored.encode()])
+
+
+@pytest.mark.parametrize("ending", [b"\r", b"\r\n", b"\n"])
+def test_any_line_end_works_and_the_last_is_optional(
+    kvctl: Command, simulated: SimulatedStore, ending: bytes
+) -> None:
+    result = kvctl("batch", stdin=ending.join([b"# seed data", b"put a 1", b"put b \\", b"2"]))
+    assert (result.code, simulated.values("a"), simulated.values("b")) == (0, [b"1"], [b"2"])
+    assert "warning" not in result.stderr
 
 
 # ------------------------------------------------------------------ failures

@@ -78,7 +78,7 @@ SUBMISSIONS = {
     "joined-verb": ("'set add' x cart a\n", "invalid", 1, "unknown step"),
     "write-file": (f"{STEPS}save written.lab\n", "invalid", 5, "unknown step 'save'"),
     "shell": ("$(touch written.lab)\n", "invalid", 1, "unknown step"),
-    "open-quote": ("put cart 'a\n", "invalid", 1, "unterminated"),
+    "open-quote": ("put cart 'a\n", "invalid", 1, "unclosed"),
     "impossible": ("put cart a\nwipe n1\n", "invalid", 2, "n1 is still running"),
     "huge-cluster": ("cluster nodes=99999999999\n", "invalid", 1, "nodes must be at most"),
     "huge-fill": (f"fill {'9' * 900}\n", "invalid", 1, "COUNT must be"),

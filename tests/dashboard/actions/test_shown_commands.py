@@ -30,7 +30,7 @@ from kvctl.dashboard.model.partition_plan import connected_plan
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.text.command_hints import command_line
-from kvctl.text.shell_split import split_command_line
+from kvctl.text.shell_script import split_command_line
 from kvctl.text.width import cell_width
 from kvctl.text.wrap import wrap_command
 from kvctl_node.errors import InvalidRequestError
@@ -233,7 +233,7 @@ def test_command_is_omitted_if_a_shell_cannot_express_it() -> None:
         ("logs n1 n2", "one node"),
         ("config set timing.hint_ttl_ms=5000", "hint_ttl_ms"),
         ("kill n9", "unknown node 'n9'"),
-        ("kill 'n1", "unterminated quoted string"),
+        ("kill 'n1", "unclosed quote"),
     ],
 )
 def test_invalid_prompt_command_is_rejected(line: str, refusal: str) -> None:

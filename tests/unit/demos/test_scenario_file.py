@@ -88,7 +88,7 @@ def test_a_scenario_is_read_with_its_cluster_steps_and_variables() -> None:
         ("", "step 2 (line 6): a step must have `say`, `run`"),
         ("run = 'ls'", "step 2 (line 6): 'ls' is not a kvctl command"),
         ("run = 'kvctl'", "step 2 (line 6): 'kvctl' is not a kvctl command"),
-        ('run = "kvctl get \'a"', "no closing quotation"),
+        ('run = "kvctl get \'a"', "unclosed quote"),
         ("run = 'kvctl down'", "`kvctl down` is not allowed in a scenario"),
         ("run = 'kvctl -c other get a'", "expected a command name after `kvctl`, got '-c'"),
         ("run = 'kvctl get a -c other'", "all steps run on the same cluster"),

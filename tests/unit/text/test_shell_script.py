@@ -9,11 +9,16 @@ import random
 import shlex
 import shutil
 import subprocess
+from collections.abc import Callable
+from contextlib import suppress
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from kvctl.text import shell_script
-from kvctl.text.shell_script import ScriptReader
+from kvctl.text.escaping import shell_join, shell_quote
+from kvctl.text.shell_script import ScriptReader, read_command_line, split_command_line
 from kvctl_node.errors import InvalidRequestError
 
 FRAGMENTS = [*" \t\r\n'\"\\$#;|-~é\ufeff\u2028\x85\x1b", "\r\n", "$'", "\ndel k\n", "a", "7"]
@@ -21,13 +26,10 @@ JSON_TEXTS = ['{"a":"b","n":1}', """["O'Brien",\n"D'Arcy"]""", "{'a':'b'}"]
 
 
 def read(script: bytes) -> list[list[bytes]]:
-    commands = list(ScriptReader(io.BytesIO(script)))
-    assert not any(command.operator for command in commands)
+    commands = list(ScriptReader(io.BytesIO(script), ["put", "del"]))
+    assert not any(command.mistake for command in commands)
+    assert not any(set(";|") & set("".join(command.unquoted)) for command in commands)
     return [list(map(os.fsencode, command.words)) for command in commands]
-
-
-def has_mistakes(script: bytes) -> bool:
-    return any(command.mistakes for command in ScriptReader(io.BytesIO(script)))
 
 
 def awkward_texts() -> list[str]:
@@ -47,7 +49,6 @@ def test_printf_output_round_trips(shell: str, locale: str) -> None:
         env={**os.environ, "LC_ALL": locale},
     )
     assert read(script) == [[b"put", value] for value in values]
-    assert not has_mistakes(script)
 
 
 @pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed")
@@ -57,12 +58,24 @@ def test_jq_output_round_trips() -> None:
         ["jq", "-r", r'.[] | @sh "put \(.)"'], input=json.dumps(texts).encode()
     )
     assert read(script) == [[b"put", text.encode()] for text in texts]
-    assert not has_mistakes(script)
 
 
-def test_shlex_output_has_no_mistakes() -> None:
-    script = "\n".join(shlex.join(["put", text]) for text in awkward_texts())
-    assert not has_mistakes(script.encode())
+@pytest.mark.parametrize("quote", [shlex.quote, shell_quote])
+def test_python_quoting_round_trips(quote: Callable[[str], str]) -> None:
+    for text in awkward_texts():
+        assert split_command_line(f"put {quote(text)}") == ["put", text]
+
+
+@given(st.lists(st.text(st.characters(codec="utf-8")) | st.text("a{[:,\\'\"$#\n "), min_size=1))
+def test_split_reverses_shell_join(words: list[str]) -> None:
+    assert split_command_line(shell_join(*words)) == words
+
+
+@given(st.text("a{[:\\'\"$#\r\n ", max_size=12))
+def test_any_line_is_split_or_rejected(line: str) -> None:
+    with suppress(InvalidRequestError):
+        command = read_command_line(line)
+        assert len(command.words) == len(command.unquoted)
 
 
 @pytest.mark.parametrize(
@@ -71,7 +84,8 @@ def test_shlex_output_has_no_mistakes() -> None:
         rb"""a#b ''# \# "" # it's a comment""",
         rb'''"\$ \` \" \\ \n '" $"a" a$ \$'a\n' "$'a'"''',
         rb"$'\a\b\e\E\f\n\r\t\v' $'\'\"\?\\' $'\q\x\8' $'\x411\1011\cA'",
-        b"a\\\nb \\\n c \"d\\\ne\" 'f\\\ng' a\rb",
+        b"a\\\nb \\\n c \"d\\\ne\" 'f\\\ng'",
+        b"""{1}:"a b" [INFO]:'a b' a' 'b "{\\"a\\":"1} '{"a":'1} "[a] "b -w'2' """,
     ],
 )
 def test_quoting_agrees_with_bash(line: bytes) -> None:
@@ -102,7 +116,7 @@ def test_a_command_without_an_end_is_rejected(script: bytes) -> None:
 def test_the_size_limit_applies_to_each_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shell_script, "COMMAND_BYTES_MAX", 10)
     assert len(read(b"123456789\n" * 3)) == 3
-    stream = io.BytesIO(b"'" + b"a\n" * 100)
+    stream = io.BytesIO(b"'" + b"a\n" * 100_000)
     with pytest.raises(InvalidRequestError, match="too long"):
         list(ScriptReader(stream))
-    assert stream.tell() == 11
+    assert stream.tell() < 100_000

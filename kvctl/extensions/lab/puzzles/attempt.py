@@ -9,7 +9,8 @@ from kvctl.errors import RefutedError
 from kvctl.extensions.lab.assertions.parser import AssertionResult
 from kvctl.extensions.lab.puzzles.puzzle import Puzzle
 from kvctl.extensions.lab.puzzles.rules import ForbiddenError, check_step
-from kvctl.extensions.lab.steps.script import NumberedLine, split_words
+from kvctl.extensions.lab.steps.args import split_words
+from kvctl.extensions.lab.steps.script import NumberedLine
 from kvctl.extensions.lab.steps.session import HERE, Run, StepResult
 from kvctl.extensions.lab.steps.settings import CLUSTER, parse_settings
 from kvctl_node.errors import StoreError

@@ -44,8 +44,9 @@ from kvctl.extensions.lab.puzzles.labels import (
     parse_comment,
 )
 from kvctl.extensions.lab.puzzles.rules import CLUSTER_CHANGES, parse_rules
+from kvctl.extensions.lab.steps.args import split_words
 from kvctl.extensions.lab.steps.grammar import parse_step
-from kvctl.extensions.lab.steps.script import NumberedLine, ScriptError, numbered_lines, split_words
+from kvctl.extensions.lab.steps.script import NumberedLine, ScriptError, numbered_lines
 from kvctl.extensions.lab.steps.session import HERE
 from kvctl.extensions.lab.steps.settings import CLUSTER, Settings, parse_settings
 from kvctl.text.escaping import escape_unprintable

@@ -10,9 +10,8 @@ import re
 from collections.abc import Sequence
 from difflib import get_close_matches
 
-from kvctl.extensions.lab.steps.args import StepError, parse_options
+from kvctl.extensions.lab.steps.args import StepError, parse_options, split_words
 from kvctl.extensions.lab.steps.grammar import ALIASES, STEPS, parse_step
-from kvctl.extensions.lab.steps.script import split_words
 from kvctl_node.config.suggestions import did_you_mean
 
 CLUSTER_CHANGES = ("set", "-r", "-w", "--mode", "add", "remove", "replace", "capacity")

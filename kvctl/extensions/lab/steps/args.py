@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kvctl.text.dashes import find_substituted_dash
+from kvctl.text.shell_script import split_command_line
 from kvctl_node.config.data_centers import CONSISTENCY_LEVELS, ConsistencyLevel
 from kvctl_node.errors import InvalidRequestError
 
@@ -55,6 +56,14 @@ class ParsedArgs(NamedTuple):
                 f"--{option} must be an integer from {lowest} to {highest}, not {text!r}"
             )
         return int(text)
+
+
+def split_words(line: str) -> list[str]:
+    """Split a line into words, without its comment. Raise `StepError` if its quoting is invalid."""
+    try:
+        return split_command_line(line)
+    except InvalidRequestError as error:
+        raise StepError(error.message, hint=error.hint) from error
 
 
 def parse_args(usage: str, argv: Sequence[str]) -> ParsedArgs:

@@ -17,10 +17,9 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from kvctl.extensions.lab.steps import handlers, request_handlers
-from kvctl.extensions.lab.steps.args import ParsedArgs, StepError, parse_args
+from kvctl.extensions.lab.steps.args import ParsedArgs, StepError, parse_args, split_words
 from kvctl.extensions.lab.steps.settings import CLUSTER
 from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.text.shell_split import split_posix
 from kvctl_node.config.suggestions import did_you_mean
 
 
@@ -43,10 +42,7 @@ def parse_step(line: str) -> tuple[StepKind, ParsedArgs]:
 
     Results are cached because undo replays the same lines.
     """
-    try:
-        words = split_posix(line, comments=True)
-    except ValueError as error:
-        raise StepError("unterminated quoted string") from error
+    words = split_words(line)
     if not words:
         raise StepError("missing step", hint="type a step before the comment")
     verb, *rest = words

@@ -21,6 +21,7 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.extensions.lab.steps.message_labels import KIND_NAMES, READ, MessageLabel
+from kvctl.text.escaping import shell_quote
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.protocol.peer_messages import PeerMessage
 
@@ -132,4 +133,5 @@ class InFlightMessages:
 
 def quote_arg(word: str) -> str:
     """Quote an argument, if necessary, so that the step parser reads it as one token."""
-    return word if re.fullmatch(r"[^\s'\"\\#]+", word) else "'" + word.replace("'", "'\"'\"'") + "'"
+    is_plain = word.isprintable() and re.fullmatch(r"[^\s'\"\\#]+", word)
+    return word if is_plain else shell_quote(word)

@@ -15,16 +15,16 @@ the user.
 
 from __future__ import annotations
 
+import re
 from bisect import bisect
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.errors import RefutedError
-from kvctl.extensions.lab.steps.args import StepError
+from kvctl.extensions.lab.steps.args import split_words
 from kvctl.extensions.lab.steps.grammar import parse_step
 from kvctl.extensions.lab.steps.session import HERE, Run, StepResult
 from kvctl.extensions.lab.steps.settings import CLUSTER, Settings, parse_settings
-from kvctl.text.shell_split import split_posix
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 SUGGESTED_STEPS_MAX = 8
@@ -49,14 +49,6 @@ def numbered_lines(text: str) -> list[NumberedLine]:
     """Return the lines that are not blank, without their surrounding whitespace."""
     lines = enumerate(map(str.strip, text.splitlines()), 1)
     return [NumberedLine(number, line) for number, line in lines if line]
-
-
-def split_words(line: str) -> list[str]:
-    """Split a line as a shell does, without its comment. Raise `StepError` if a quote is open."""
-    try:
-        return split_posix(line, comments=True)
-    except ValueError as error:
-        raise StepError("unterminated quoted string", hint="close the quote") from error
 
 
 class Script(NamedTuple):
@@ -133,7 +125,7 @@ def parse_script(
             raise line_error(source, first, error) from error
     else:
         settings = parse_settings(default_settings)
-    statements = [line.text.partition("#")[0].strip() for line in lines]
+    statements = [re.split(r"\s+#", line.text)[0] for line in lines]
     here = statements.index(HERE) if HERE in statements else None
     if here is not None:
         del lines[here]

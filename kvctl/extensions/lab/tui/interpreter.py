@@ -11,6 +11,7 @@ from kvctl.dashboard.command_line import parse_command
 from kvctl.dashboard.export import create_file
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import BAD, OK
+from kvctl.extensions.lab.steps.args import split_words
 from kvctl.extensions.lab.steps.grammar import STEPS
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.tui.mode import LabMode
@@ -82,7 +83,12 @@ class LabInterpreter:
         self._app.call_next(self._app.run_action, action)
         return True
 
-    def _save(self, path: str) -> bool:
+    def _save(self, argument: str) -> bool:
+        try:
+            path = " ".join(split_words(argument))
+        except StoreError as error:
+            self._app.status.show_error(error)
+            return False
         if IN_BROWSER:  # Only a file in the working directory is downloaded.
             path = Path(path).name
         if not path:

@@ -309,7 +309,7 @@ def test_invalid_redo_step_stays_on_the_redo_stack() -> None:
         ("cut n1 n2 --kind letters", "letters", "put-ack"),
         ("heal f2", "unknown fault ID 'f2'", "no links are cut"),
         ("cut n1 n2\nheal n1", "unknown fault ID 'n1'", "IDs: f1"),
-        ("put 'a b", "unterminated quoted string", ""),
+        ("put 'a b", "unclosed quote", ""),
         ("add n1", "node 'n1' already exists", ""),
         ("remove n1 n2 n3", "a running node that will remain in the cluster", ""),
         ("crash n2\nremove n2", "cannot reach n2", "--lost"),
