@@ -7,6 +7,7 @@ does not affect the cluster. Cluster management code is imported only after the 
 from __future__ import annotations
 
 import gc
+import io
 import os
 import shlex
 from collections.abc import Callable
@@ -39,6 +40,7 @@ from kvctl.paths.selection import is_temporary_home
 from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.storage.disk.durable_file import create_private
 
 if TYPE_CHECKING:
     from kvctl.dashboard.feeds.base import Feed
@@ -181,7 +183,7 @@ def _export_cast(run: Invocation, command: str, replay: Path, out: Path) -> None
     recording = read_recording(replay)
     seconds = (recording.ended_ms - recording.began_ms) / 1000
     run.out.note(f"exporting the recording in real time; this takes {seconds:.0f}s")
-    with out.open("x", encoding="utf-8") as file:
+    with io.TextIOWrapper(create_private(out), encoding="utf-8") as file:
         frames = write_cast(file, shlex.split(command), seconds=seconds, title=replay.stem)
     run.out.note(
         f"wrote {pluralize(frames, 'frame')} to {out}; view the file with `asciinema play`"

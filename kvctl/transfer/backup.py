@@ -4,7 +4,7 @@
     DIR/backup.json          the manifest, with counts and a checksum; written last
 
 A backup without `backup.json` is incomplete and is rejected. The records can also be imported with
-`kvctl load DIR/records.jsonl.gz`.
+`kvctl load DIR/records.jsonl.gz`. Both files have mode 0600, and a new directory has mode 0700.
 
 A counter or a set is saved as its type and combined value, and a linearizable key as a plain value
 without its revision. The target cluster's prefixes determine which keys become linearizable.
@@ -94,7 +94,7 @@ def write_backup(
     """
     began_s = time.monotonic()
     require_no_backup(directory)
-    durable_file.make_directory(directory, mode=0o777)
+    durable_file.make_directory(directory)
     draft = directory / f"{RECORDS_FILE}.{secrets.token_hex(4)}"  # Backups may run concurrently.
     try:
         results = client.scan(r=r, complete=complete)
@@ -109,7 +109,7 @@ def write_backup(
             siblings=siblings,
             sha256=_checksum(draft),
         )
-        with (directory / MANIFEST_FILE).open("xb") as file:
+        with durable_file.create_private(directory / MANIFEST_FILE) as file:
             draft.replace(directory / RECORDS_FILE)
             file.write(msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
         durable_file.sync_file(directory / MANIFEST_FILE)
@@ -135,7 +135,7 @@ def _write_records(
     keys = siblings = 0
     format_number = FORMAT_WITHOUT_EXPIRY
     with (
-        path.open("wb") as file,
+        durable_file.create_private(path) as file,
         gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed,
     ):
         for page in pages_of(results, every_replica=True):

@@ -25,6 +25,7 @@ from kvctl.terminal.progress import Progress
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.storage.disk.access import translate_os_error
+from kvctl_node.storage.disk.durable_file import create_private
 from kvctl_node.storage.lost_found import Entry, LostFound
 
 _COLUMNS: Columns = {"KEY": lambda row: escape_line(row.key.encode()), "OUTCOME": "outcome"}
@@ -219,7 +220,7 @@ def _quote(key: str) -> str:
 
 def _create(path: Path) -> IO[bytes]:
     try:
-        return path.open("xb")
+        return create_private(path)
     except OSError as error:
         hint = "specify a new file in a writable directory"
         raise InvalidRequestError(f"cannot create {path}: {error.strerror}", hint=hint) from error

@@ -43,6 +43,16 @@ def test_backup_syncs_its_records_then_its_manifest_then_its_directory(
     assert synced[-3:] == [path.stat().st_ino for path in paths]
 
 
+def test_a_backup_is_private_whatever_the_umask(tmp_path: Path) -> None:
+    directory, umask = tmp_path / "monday", os.umask(0)
+    try:
+        write_backup(client_with("a"), "shop", directory, r=2)
+    finally:
+        os.umask(umask)
+    modes = [path.stat().st_mode & 0o777 for path in (directory, *directory.iterdir())]
+    assert modes == [0o700, 0o600, 0o600]
+
+
 def test_existing_backup_is_rejected_before_the_cluster_is_read(tmp_path: Path) -> None:
     write_backup(client_with("a"), "shop", tmp_path, r=2)
     with pytest.raises(InvalidRequestError, match="already contains a backup"):

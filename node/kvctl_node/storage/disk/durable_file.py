@@ -13,8 +13,14 @@ import errno
 import os
 import sys
 from pathlib import Path
+from typing import BinaryIO
 
 _CANNOT_SYNC_DIRECTORY = (errno.EACCES, errno.EINVAL, errno.ENOTSUP)
+
+
+def create_private(path: Path) -> BinaryIO:
+    """Open a new file with mode 0600 for writing. Raise `FileExistsError` if it exists."""
+    return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
 
 
 def write_file(path: Path, content: bytes, *, overwrite: bool = True) -> None:
@@ -26,11 +32,10 @@ def write_file(path: Path, content: bytes, *, overwrite: bool = True) -> None:
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         temporary.unlink(missing_ok=True)
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
+        with create_private(temporary) as file:
             file.write(content)
             file.flush()
-            _sync_descriptor(descriptor)
+            _sync_descriptor(file.fileno())
         if overwrite:
             temporary.replace(path)
         else:
@@ -49,10 +54,10 @@ def remove_file(path: Path) -> None:
     sync_directory(path.parent)
 
 
-def make_directory(path: Path, mode: int = 0o700) -> None:
-    """Create a directory unless it exists. Missing parents get the default mode."""
+def make_directory(path: Path) -> None:
+    """Create a directory with mode 0700 unless it exists. Missing parents get the default mode."""
     missing = [directory for directory in (path, *path.parents) if not directory.exists()]
-    path.mkdir(mode, parents=True, exist_ok=True)
+    path.mkdir(0o700, parents=True, exist_ok=True)
     for directory in missing:
         sync_directory(directory.parent)
 
