@@ -31,7 +31,7 @@ def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
             if not is_serving(directory, settings, kind):
                 reject_elsewhere(directory)  # That namespace may have its own network too.
                 raise _not_running_error(directory.name, kind, settings.port)
-            environment |= kind.environment(settings)
+            environment |= kind.environment(settings.port, kind.access(directory, settings).secret)
         elif (path := kind.settings_path(directory)).exists():
             raise ConfigError(
                 f"cannot read the {kind.label}'s settings in {path}",

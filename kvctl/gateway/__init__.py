@@ -4,4 +4,5 @@
 * `http_settings`: the HTTP gateway's settings.
 * `gateway_types`: describes both gateways to `kvctl.cluster.lifecycle.sidecars`, which starts and
   stops their processes.
+* `peer_auth`: recognizes the connections of the cluster's owner.
 """

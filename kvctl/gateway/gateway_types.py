@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 from abc import ABC, abstractmethod
+from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
@@ -11,14 +13,22 @@ from urllib.parse import quote
 
 import msgspec
 
-from kvctl.errors import NodeStartError
+from kvctl.errors import HomeError, NodeStartError
 from kvctl.gateway.http_settings import HttpGatewaySettings
-from kvctl.gateway.settings import HOST, GatewaySettings, load_settings, save_settings
-from kvctl.paths import ClusterDirectory, write_private_file
+from kvctl.gateway.settings import (
+    HOST,
+    Access,
+    GatewaySettings,
+    load_settings,
+    read_secret,
+    save_settings,
+)
+from kvctl.paths import ClusterDirectory
 from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import ConfigError
+from kvctl_node.storage.disk import durable_file
 
-PASSWORD_FILE: Final = "gateway.password"
+_SECRET_BYTES: Final = 24
 _PORT_MAX: Final = 65535
 SettingsT = TypeVar("SettingsT", GatewaySettings, HttpGatewaySettings)
 
@@ -57,6 +67,52 @@ class GatewayKind(ABC, Generic[SettingsT]):
     def write_settings(self, directory: ClusterDirectory, settings: msgspec.Struct | None) -> None:
         """Save the settings, or delete them if None. Raise `HomeError` on failure."""
         save_settings(self.settings_path(directory), settings)
+        save_settings(self._off_path(directory), None)
+
+    def disable(self, directory: ClusterDirectory) -> None:
+        """Delete the settings, but remember a secret file for `starting_settings`.
+
+        Raises `HomeError`.
+        """
+        if (settings := self.read_settings(directory)) and (file := self.secret_file(settings)):
+            kept = self.with_secret_file(self.settings_type(), file)
+            save_settings(self._off_path(directory), kept)
+        save_settings(self.settings_path(directory), None)
+
+    def starting_settings(self, directory: ClusterDirectory) -> SettingsT:
+        """Return the settings to which a command applies its options."""
+        return (
+            self.read_settings(directory)
+            or load_settings(self._off_path(directory), self.settings_type)
+            or self.settings_type()
+        )
+
+    def _off_path(self, directory: ClusterDirectory) -> Path:
+        return directory.path / f"{self.sidecar}.off.json"
+
+    def generated_secret_path(self, directory: ClusterDirectory) -> Path:
+        """Return the file of the secret that applies if the settings name no other."""
+        return directory.path.absolute() / f"{self.sidecar}.{self.secret_name}"
+
+    def access(self, directory: ClusterDirectory, settings: SettingsT) -> Access:
+        """Return who may connect, and generate the secret if it does not exist yet.
+
+        Raises `ConfigError` or `HomeError`.
+        """
+        if not settings.auth:
+            return Access()
+        if file := self.secret_file(settings):
+            return Access(self._read_secret(Path(file)))
+        if not (path := self.generated_secret_path(directory)).exists():
+            _generate_secret(path)
+        return Access(self._read_secret(path), self.trusts_owner(settings))
+
+    def trusts_owner(self, settings: SettingsT) -> bool:
+        """Return True if the secret is waived for the connections of the gateway's own user."""
+        return settings.auth and not self.secret_file(settings)
+
+    def _read_secret(self, path: Path) -> bytes:
+        return read_secret(path, self.secret_name)
 
     def is_installed(self) -> bool:
         """Return True if the packages that the gateway needs are installed."""
@@ -65,10 +121,6 @@ class GatewayKind(ABC, Generic[SettingsT]):
     def reports_no_nodes(self, first_line: bytes) -> bool:
         """Return True if a response to `probe` says that the gateway cannot reach any node."""
         return False
-
-    def with_secret(self, directory: ClusterDirectory, settings: SettingsT) -> SettingsT:
-        """Return the settings, with a generated secret if they require one and name none."""
-        return settings
 
     def check(self, settings: SettingsT) -> None:
         """Raise `ConfigError` or `NodeStartError` if the gateway could not start."""
@@ -84,14 +136,44 @@ class GatewayKind(ABC, Generic[SettingsT]):
                 f"invalid port {settings.port} for the {self.label}",
                 hint=f"choose a port from 1 to {_PORT_MAX}, or 0 for any free port",
             )
+        if file := self.secret_file(settings):
+            self._check_secret_file(Path(file), settings)
+
+    def _check_secret_file(self, path: Path, settings: SettingsT) -> None:
+        if not settings.auth:
+            raise ConfigError(
+                f"the {self.label} cannot have a {self.secret_name} file without authentication",
+                hint="omit either the file or `auth=False`",
+            )
+        try:
+            self._read_secret(path)
+        except ConfigError as error:
+            hint = (
+                f"correct the file, or run `kvctl gateway {self.name} --reset-auth` to use a "
+                f"generated {self.secret_name}"
+            )
+            raise ConfigError(error.message, hint=error.hint or hint) from error
 
     @abstractmethod
-    def requires_secret(self, settings: SettingsT) -> bool:
-        """Return True if clients must authenticate."""
+    def secret_file(self, settings: SettingsT) -> str | None:
+        """Return the path of the user's own password or token file, or None."""
 
     @abstractmethod
-    def environment(self, settings: SettingsT) -> dict[str, str]:
-        """Return the variables that point a client at the gateway. Raises `ConfigError`."""
+    def with_secret_file(self, settings: SettingsT, file: str | None) -> SettingsT:
+        """Return the settings with another `secret_file`."""
+
+    @abstractmethod
+    def environment(self, port: int, secret: bytes) -> dict[str, str]:
+        """Return the variables that point a client at the gateway."""
+
+
+def _generate_secret(path: Path) -> None:
+    content = f"{os.urandom(_SECRET_BYTES).hex()}\n".encode()
+    try:
+        with suppress(FileExistsError):  # Another process was first.
+            durable_file.write_file(path, content, overwrite=False)
+    except OSError as error:
+        raise HomeError(f"cannot write {path}: {error.strerror}") from error
 
 
 class _Redis(GatewayKind[GatewaySettings]):
@@ -103,36 +185,39 @@ class _Redis(GatewayKind[GatewaySettings]):
     probe = b"PING\r\n"
     settings_type = GatewaySettings
 
-    def with_secret(
-        self, directory: ClusterDirectory, settings: GatewaySettings
-    ) -> GatewaySettings:
-        path = directory.path.absolute() / PASSWORD_FILE
-        saved = Path(settings.password_file)
-        has_moved = saved.name == PASSWORD_FILE and path.exists() and not os.path.lexists(saved)
-        if has_moved or (settings.scripts and not settings.password_file):
-            settings = msgspec.structs.replace(settings, password_file=str(path))
-        if settings.password_file == str(path) and not path.exists():
-            write_private_file(path, f"{os.urandom(24).hex()}\n".encode())
-        return settings
+    def read_settings(self, directory: ClusterDirectory) -> GatewaySettings | None:
+        """Also accept settings that name the generated file, even after the cluster was moved."""
+        settings = super().read_settings(directory)
+        if settings is None or os.path.lexists(settings.password_file):
+            return settings
+        named, generated = Path(settings.password_file), self.generated_secret_path(directory)
+        is_generated = named == generated or (named.name == generated.name and generated.exists())
+        return self.with_secret_file(settings, None) if is_generated else settings
 
     def check(self, settings: GatewaySettings) -> None:
         super().check(settings)
         if settings.scripts and find_spec("lupa") is None:
             raise NodeStartError("Lua scripts require the lupa package", hint=extra_hint("lua"))
-        if not settings.password() and settings.scripts:
+        if settings.scripts and not settings.auth:
             raise ConfigError(
                 "Lua scripts require a password",
-                hint="run `kvctl gateway redis --scripts` to generate one",
+                hint="run `kvctl gateway redis --scripts --reset-auth` to generate one, or add "
+                "--no-scripts",
             )
 
-    def requires_secret(self, settings: GatewaySettings) -> bool:
-        return bool(settings.password_file)
+    def trusts_owner(self, settings: GatewaySettings) -> bool:
+        return super().trusts_owner(settings) and not settings.scripts
 
-    def environment(self, settings: GatewaySettings) -> dict[str, str]:
-        password = settings.password()
+    def secret_file(self, settings: GatewaySettings) -> str | None:
+        return settings.password_file or None
+
+    def with_secret_file(self, settings: GatewaySettings, file: str | None) -> GatewaySettings:
+        return msgspec.structs.replace(settings, password_file=file or "")
+
+    def environment(self, port: int, secret: bytes) -> dict[str, str]:
         # redis-cli reads `:password@` as the password of a user with an empty name.
-        credentials = f"default:{quote(password, safe='')}@" if password else ""
-        return {"REDIS_URL": f"redis://{credentials}{HOST}:{settings.port}/0"}
+        credentials = f"default:{quote(secret, safe='')}@" if secret else ""
+        return {"REDIS_URL": f"redis://{credentials}{HOST}:{port}/0"}
 
 
 class _Http(GatewayKind[HttpGatewaySettings]):
@@ -157,16 +242,29 @@ class _Http(GatewayKind[HttpGatewaySettings]):
                 hint=extra_hint("http"),
             )
         super().check(settings)
-        settings.token()
 
-    def requires_secret(self, settings: HttpGatewaySettings) -> bool:
-        return settings.token_file is not None
+    def _read_secret(self, path: Path) -> bytes:
+        token = super()._read_secret(path)
+        if not re.fullmatch(rb"[!-~]{1,4096}", token):
+            raise ConfigError(
+                f"the token in {path} cannot be sent in an HTTP header",
+                hint="use up to 4096 printable ASCII characters, without spaces",
+            )
+        return token
 
-    def environment(self, settings: HttpGatewaySettings) -> dict[str, str]:
-        variables = {"KVCTL_HTTP_URL": f"http://{HOST}:{settings.port}"}
+    def secret_file(self, settings: HttpGatewaySettings) -> str | None:
+        return settings.token_file or None
+
+    def with_secret_file(
+        self, settings: HttpGatewaySettings, file: str | None
+    ) -> HttpGatewaySettings:
+        return msgspec.structs.replace(settings, token_file=file)
+
+    def environment(self, port: int, secret: bytes) -> dict[str, str]:
+        variables = {"KVCTL_HTTP_URL": f"http://{HOST}:{port}"}
         # The token is not part of the URL, because `fetch` rejects URLs with credentials.
-        if (token := settings.token()) is not None:
-            variables["KVCTL_HTTP_TOKEN"] = token
+        if secret:
+            variables["KVCTL_HTTP_TOKEN"] = secret.decode()
         return variables
 
 

@@ -7,17 +7,17 @@ from __future__ import annotations
 
 import socket
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal, NamedTuple, TypeVar
 
 import msgspec
 
-from kvctl.paths import ClusterDirectory, write_private_file
+from kvctl.gateway.peer_auth import is_own_connection
+from kvctl.paths import write_private_file
 from kvctl.text.sizes import format_size
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
 
-SETTINGS_FILE: Final = "gateway.json"
 HOST: Final = "127.0.0.1"
 REDIS_PORT: Final = 6379
 SECRET_BYTES_MAX = 1024 * 1024
@@ -33,33 +33,32 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     port: int = REDIS_PORT
     """The port to listen on, on the loopback interface, or 0 for any free port."""
     password_file: str = ""
-    """The path of a file whose first line is the password, or "" for no authentication."""
+    """The path of a file whose first line is the password, or "" for a generated password. On
+    Linux, your own processes need not send a generated password, unless `scripts` is set."""
+    auth: bool = True
+    """Whether to require a password. If False, every user of the machine can connect."""
     transactions: TransactionMode = "reject"
     """What happens to a MULTI/EXEC block that cannot be atomic: `"reject"` fails it, and `"batch"`
     runs it as a pipeline."""
     scripts: bool = False
     """Whether to run Lua scripts, which can run code as the gateway's user. This requires the `lua`
-    extra and a password, which is generated if there is no `password_file`."""
+    extra, and every client must send the password."""
     allow_stale: bool = False
     """Whether a read without a quorum returns a possibly stale value, even if the cluster's
     `allow_stale` setting is off."""
 
-    def password(self) -> bytes:
-        """Return the password, or b"" if none is required.
 
-        Raise `ConfigError` if the password file is unreadable or its first line is empty.
-        """
-        return read_secret(Path(self.password_file), "password") if self.password_file else b""
+class Access(NamedTuple):
+    """Who may use a gateway."""
 
+    secret: bytes = b""
+    """The password or token, or b"" if the gateway is open to everyone."""
+    trusts_owner: bool = False
+    """Whether the connections of the gateway's own user need no secret."""
 
-def read_settings(directory: ClusterDirectory) -> GatewaySettings | None:
-    """Return the settings of a cluster's Redis gateway, or None if it has none."""
-    return load_settings(directory.path / SETTINGS_FILE, GatewaySettings)
-
-
-def write_settings(directory: ClusterDirectory, settings: GatewaySettings | None) -> None:
-    """Save the Redis gateway's settings, or delete them if None. Raise `HomeError` on failure."""
-    save_settings(directory.path / SETTINGS_FILE, settings)
+    def trusts(self, accepted: socket.socket) -> bool:
+        """Return True if a connection that was just accepted needs no secret."""
+        return not self.secret or (self.trusts_owner and is_own_connection(accepted))
 
 
 def load_settings(path: Path, settings_type: type[StructT]) -> StructT | None:

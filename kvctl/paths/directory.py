@@ -43,7 +43,8 @@ REMOVED_FOLDER = "removed"
 """The subdirectory in which the data of force-removed nodes is kept for inspection."""
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
-    | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
+    | {"autoscale.json", "gateway.json", "gateway.off.json", "gateway.password", "engine"}
+    | {"http-gateway.json", "http-gateway.off.json", "http-gateway.token"}
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
     | {REMOVALS_FILE, WATCHES_FOLDER, "durability-chosen"}
 )

@@ -7,6 +7,15 @@ from typing import Literal
 from msgspec import UNSET, UnsetType
 
 from kvctl.schemas.base import Document
+from kvctl.schemas.cluster import ErrorDetails
+from kvctl.schemas.data import GetDocument
+
+
+class ConflictDocument(GetDocument, kw_only=True):
+    """The response to `GET /kv/{key}` if the key has siblings."""
+
+    error: ErrorDetails
+    """An error of kind `conflict`."""
 
 
 class KeyPageDocument(Document):

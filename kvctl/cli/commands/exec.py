@@ -32,16 +32,16 @@ def execute(
     """Run a command with the cluster's environment variables set.
 
     Sets KVCTL_CLUSTER and KVCTL_HOME so that kvctl commands and Python programs find the cluster.
-    The Redis gateway adds REDIS_URL, and the HTTP gateway adds KVCTL_HTTP_URL and, if it has a
-    token, KVCTL_HTTP_TOKEN. If a gateway is enabled but not running, kvctl exits with code 5. Your
-    command replaces the kvctl process, so it receives signals directly and determines the exit
-    code.
+    The Redis gateway adds REDIS_URL, which includes its password, and the HTTP gateway adds
+    KVCTL_HTTP_URL and KVCTL_HTTP_TOKEN. If a gateway is enabled but not running, kvctl exits with
+    code 5. Your command replaces the kvctl process, so it receives signals directly and determines
+    the exit code.
 
     Everything after the command's name is passed to it unchanged, so put kvctl's options first.
 
     Examples:
       kvctl exec -- python app.py          kvctl.connect() finds the cluster
-      kvctl -c test exec -- sh -c 'redis-cli -u "$REDIS_URL" get user:1'
+      kvctl -c test exec -- node app.mjs
     """
     config = run.engine.config
     inherited = {name: value for name, value in os.environ.items() if name not in HTTP_VARIABLES}

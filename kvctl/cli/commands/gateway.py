@@ -16,9 +16,10 @@ from kvctl.cluster.lifecycle.sidecars import gateway_document
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind
-from kvctl.gateway.http_settings import HttpGatewaySettings
-from kvctl.gateway.settings import HOST, GatewaySettings, TransactionMode, read_settings
+from kvctl.gateway import peer_auth
+from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.settings import HOST, TransactionMode
+from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import GatewayDocument, GatewayState
 from kvctl.terminal.output import Document, OutputFormat, Table
 
@@ -29,6 +30,10 @@ AllowStale = Annotated[
     "or deleted.",
 ]
 NoAllowStale = Annotated[bool, "Follow the cluster's `allow_stale` setting again."]
+NoAuth = Annotated[bool, "Let every user of this machine connect, without a password or token."]
+ResetAuth = Annotated[
+    bool, "Return to the generated password or token, after --no-auth or a file of your own."
+]
 
 
 @command("redis", needs=Capability.GATEWAY)
@@ -42,8 +47,10 @@ def redis(
         Between(0, 65535),
     ] = None,
     password_file: Annotated[
-        Path | None, "File whose first line is the password that clients must send."
+        Path | None, "File whose first line is the password that all clients must send."
     ] = None,
+    no_auth: NoAuth = False,
+    reset_auth: ResetAuth = False,
     transactions: Annotated[
         TransactionMode | None,
         "MODE",
@@ -52,18 +59,20 @@ def redis(
     ] = None,
     scripts: Annotated[
         bool,
-        "Enable Lua scripts (needs the `lua` extra). A script can run code as your user, so a "
-        "password is required, and is generated unless you give one.",
+        "Enable Lua scripts (needs the `lua` extra). A script can run code as your user, so every "
+        "client must send the password.",
     ] = False,
-    no_scripts: Annotated[bool, "Disable Lua scripts again, and keep the password."] = False,
+    no_scripts: Annotated[bool, "Disable Lua scripts again."] = False,
     allow_stale: AllowStale = False,
     no_allow_stale: NoAllowStale = False,
 ) -> ExitCode:
     """Start a gateway for Redis clients such as redis-cli and redis-py.
 
     The gateway stops and starts with the cluster. If the gateway process is killed, run `kvctl up`
-    to restart it. Options that you omit keep their current values. The gateway listens on the
-    loopback interface; without a password, any user on this machine can connect.
+    to restart it. Options that you omit keep their current values.
+
+    The gateway listens on the loopback interface, and requires a generated password, which
+    `kvctl exec` passes on. On Linux, your own processes need not send it.
 
     Examples:
       kvctl gateway redis                       then connect with redis-cli
@@ -72,11 +81,10 @@ def redis(
     """
     check_mutually_exclusive(scripts=scripts, no_scripts=no_scripts)
     check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
-    settings = read_settings(run.builtin().open()[0]) or GatewaySettings()
+    check_mutually_exclusive(password_file=password_file, no_auth=no_auth, reset_auth=reset_auth)
+    settings = _with_auth(run, REDIS, password_file, no_auth=no_auth, reset_auth=reset_auth)
     if port is not None:
         settings = replace(settings, port=port)
-    if password_file is not None:
-        settings = replace(settings, password_file=str(password_file.expanduser().absolute()))
     if transactions is not None:
         settings = replace(settings, transactions=transactions)
     if scripts or no_scripts:
@@ -85,22 +93,44 @@ def redis(
         settings = replace(settings, allow_stale=allow_stale)
     run.builtin().set_gateway(REDIS, settings)
     code = _show(run, run.out.action_result, "redis")
-    if scripts:
-        _explain_scripts(run)
-    return code
-
-
-def _explain_scripts(run: Invocation) -> None:
-    directory = run.builtin().directory
-    if settings := read_settings(directory):
-        run.out.note_if_table(
-            f"the password is in {settings.password_file}; `kvctl exec` includes it in REDIS_URL"
-        )
-    if not directory.load().linearizable:
+    explain_secret(run, REDIS)
+    if scripts and not run.builtin().directory.load().linearizable:
         run.out.note(
             "scripts need linearizable keys, and this cluster has none; create one with "
             "`kvctl -c NAME up --linearizable ''`"
         )
+    return code
+
+
+def _with_auth(
+    run: Invocation,
+    kind: GatewayKind[SettingsT],
+    file: Path | None,
+    *,
+    no_auth: bool,
+    reset_auth: bool,
+) -> SettingsT:
+    """Return a gateway's settings with the options for authentication applied."""
+    settings = kind.starting_settings(run.builtin().open()[0])
+    if not (file or no_auth or reset_auth):
+        return settings
+    path = str(file.expanduser().absolute()) if file else None
+    return replace(kind.with_secret_file(settings, path), auth=not no_auth)
+
+
+def explain_secret(run: Invocation, kind: GatewayKind[Any]) -> None:
+    """Say where a gateway's secret is, if the user's own clients must send it."""
+    directory = run.builtin().directory
+    settings = kind.read_settings(directory)
+    if settings and settings.auth and not _admits_owner(kind, settings):
+        path = kind.secret_file(settings) or kind.generated_secret_path(directory)
+        run.out.note_if_table(
+            f"clients must send the {kind.secret_name} in {path}; `kvctl exec` passes it on"
+        )
+
+
+def _admits_owner(kind: GatewayKind[SettingsT], settings: SettingsT) -> bool:
+    return kind.trusts_owner(settings) and peer_auth.is_supported()
 
 
 @command("http", needs=Capability.GATEWAY)
@@ -114,34 +144,38 @@ def http(
         Between(0, 65535),
     ] = None,
     token_file: Annotated[
-        Path | None, "File whose first line is the bearer token that clients must send."
+        Path | None, "File whose first line is the bearer token that all clients must send."
     ] = None,
+    no_auth: NoAuth = False,
+    reset_auth: ResetAuth = False,
     allow_stale: AllowStale = False,
     no_allow_stale: NoAllowStale = False,
 ) -> ExitCode:
     """Start a gateway for HTTP clients such as curl.
 
     The gateway stops and starts with the cluster. If the gateway process is killed, run `kvctl up`
-    to restart it. Options that you omit keep their current values. The gateway listens on the
-    loopback interface; without a token, any user on this machine can connect. It requires the
-    `http` extra. See `kvctl help http-reference` for the API.
+    to restart it. Options that you omit keep their current values. It requires the `http` extra.
+    See `kvctl help http-reference` for the API.
+
+    The gateway listens on the loopback interface, and requires a generated token, which
+    `kvctl exec` passes on. On Linux, your own processes need not send it.
 
     Examples:
       kvctl gateway http                        serve http://127.0.0.1:8098/kv/KEY
       kvctl gateway http --port 8080 --token-file ~/.kvctl-token
     """
     check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
-    settings = HTTP.read_settings(run.builtin().open()[0]) or HttpGatewaySettings()
+    check_mutually_exclusive(token_file=token_file, no_auth=no_auth, reset_auth=reset_auth)
+    settings = _with_auth(run, HTTP, token_file, no_auth=no_auth, reset_auth=reset_auth)
     if port is not None:
         settings = replace(settings, port=port)
-    if token_file is not None:
-        settings = replace(settings, token_file=str(token_file.expanduser().absolute()))
     if allow_stale or no_allow_stale:
         settings = replace(settings, allow_stale=allow_stale)
     run.builtin().set_gateway(HTTP, settings)
     code = _show(run, run.out.action_result, "http")
     chosen = HTTP.read_settings(run.builtin().directory) or settings
     run.out.note_if_table(f"the HTTP gateway is ready at http://{HOST}:{chosen.port}")
+    explain_secret(run, HTTP)
     return code
 
 
@@ -151,6 +185,8 @@ def off(
     gateway: Annotated[GatewayName | None, "GATEWAY", "Gateway to stop (default: both)."] = None,
 ) -> None:
     """Stop the gateways and leave the cluster running.
+
+    A gateway forgets its options, except for --password-file or --token-file.
 
     Examples:
       kvctl gateway off
@@ -196,7 +232,7 @@ def _show(
     is_table = run.out.format is OutputFormat.TABLE
     failing = failing_gateways(directory, states)
     rows = [
-        _row(kind, state, is_failing=kind in failing, is_table=is_table)
+        _row(directory, kind, state, is_failing=kind in failing, is_table=is_table)
         for kind, state in states.items()
     ]
     show(document, Table(("GATEWAY", "STATE", ">PORT", "AUTH"), rows))
@@ -207,12 +243,19 @@ def _show(
 
 
 def _row(
-    kind: GatewayKind[Any], state: GatewayDocument, *, is_failing: bool, is_table: bool
+    directory: ClusterDirectory,
+    kind: GatewayKind[Any],
+    state: GatewayDocument,
+    *,
+    is_failing: bool,
+    is_table: bool,
 ) -> tuple[str, ...]:
     # The wording of plain output is a stable interface for scripts.
     secret, no_secret = (
         (kind.secret_name, "none") if is_table else (f"a {kind.secret_name}", "nothing")
     )
+    if is_table and _admits_owner(kind, kind.starting_settings(directory)):
+        secret = f"owner or {secret}"
     auth = secret if state.password else no_secret if state.port else "-"
     condition = "failing" if is_failing else "serving" if state.running else "not running"
     return kind.name, condition, str(state.port or "-"), auth

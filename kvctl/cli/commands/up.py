@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from kvctl.analysis.health.quorum_summary import describe_configured_sizes
+from kvctl.cli.commands.gateway import explain_secret
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
@@ -46,7 +47,6 @@ from kvctl.errors import (
     WaitTimeoutError,
 )
 from kvctl.gateway.gateway_types import REDIS
-from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.paths import DEFAULT_CLUSTER, cluster_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal
@@ -243,10 +243,11 @@ def up(
             run.out.note(active_faults_note(report.in_force))
         if redis:
             builtin = run.builtin()
-            settings = read_settings(builtin.directory) or GatewaySettings()
+            settings = REDIS.starting_settings(builtin.directory)
             with _stop_if_locked_out(engine) if fg else nullcontext():
                 builtin.set_gateway(REDIS, settings)
             run.out.note(f"the Redis gateway is ready; connect with `redis-cli -p {settings.port}`")
+            explain_secret(run, REDIS)
         if report.ends_in_s is not None:
             left = format_duration(max(round(report.ends_in_s), 1))
             run.out.note(f"the cluster will stop automatically in {left}")

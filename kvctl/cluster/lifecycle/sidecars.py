@@ -28,6 +28,7 @@ from kvctl.processes.discovery import (
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import check_port, is_listening, reserve_port
 from kvctl.schemas.cluster import GatewayDocument
+from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 
 SIDECAR_LABELS: Final = {
@@ -112,10 +113,14 @@ def gateway_document(
     """Describe a gateway, which counts as running only if it listens on the configured port."""
     settings, processes = kind.read_settings(directory), find_gateway(directory.path, kind)
     is_elsewhere = not processes and kind.sidecar in sidecars_elsewhere(directory)
+    # Another release's process may not enforce the generated secret.
+    is_outdated = bool(processes) and directory.written_by() != VERSION
     return GatewayDocument(
         running=settings is not None and (is_elsewhere or is_serving(directory, settings, kind)),
         port=settings.port if settings else None,
-        password=settings is not None and kind.requires_secret(settings),
+        password=settings is not None
+        and settings.auth
+        and not (is_outdated and kind.trusts_owner(settings)),
         pid=processes[0].pid if processes else None,
     )
 
@@ -136,17 +141,19 @@ def set_gateway(
         with reserve_port(state.directory, HOST) as port:
             set_gateway(state, replace(settings, port=current.port if current else port), kind)
         return
-    if settings is not None:
-        settings = kind.with_secret(state.directory, settings)
-    if settings is not None and settings == current:
+    # Another release's process may not enforce the same settings.
+    if settings is not None and settings == current and not state.is_from_other_release():
         return
     if settings is not None:  # validate before changing anything
         kind.check(settings)
+        kind.access(state.directory, settings)
         if current is None or current.port != settings.port:
             check_port(HOST, settings.port, kind.label)
     terminate_processes(running, grace_s=_GRACE_S)
-    kind.write_settings(state.directory, settings)
-    if settings is not None:
+    if settings is None:
+        kind.disable(state.directory)
+    else:
+        kind.write_settings(state.directory, settings)
         _start_gateway(state.directory, settings, kind)
 
 

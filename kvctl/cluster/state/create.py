@@ -21,6 +21,7 @@ from kvctl.engine.config_diff import DURABILITY, apply_at_start, with_setting
 from kvctl.engine.up_config import check_contradictions, complete_file, new_config, overlay
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import AlreadyRunningError, ContradictionError, HomeError, PortTakenError
+from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
 from kvctl.processes.ports import assigned_ports, check_ports, find_ports
 from kvctl.text.node_names import summarize_list
@@ -71,6 +72,8 @@ def adopt_copy(state: LockedState) -> str:
     try:
         for name in (*config.names, CLIENT_KEY_NAME):
             key_path(directory.keys, name).unlink(missing_ok=True)
+        for kind in GATEWAYS:
+            kind.generated_secret_path(directory).unlink(missing_ok=True)
     except OSError as error:
         raise HomeError(f"cannot replace {error.filename}: {error.strerror}") from error
     create_keys(directory.keys, config.names)

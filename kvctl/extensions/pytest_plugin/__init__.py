@@ -176,8 +176,8 @@ def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
     """Point KVCTL_HOME, KVCTL_CLUSTER and REDIS_URL at the test cluster, and return them as a dict.
 
     The fixture starts the Redis gateway if necessary. With the `http` extra, it also starts the
-    HTTP gateway and sets KVCTL_HTTP_URL. The variables are restored after the test. By default,
-    they point at the shared cluster (see `kvctl help testing`).
+    HTTP gateway and sets KVCTL_HTTP_URL and KVCTL_HTTP_TOKEN. The variables are restored after the
+    test. By default, they point at the shared cluster (see `kvctl help testing`).
     """
     from kvctl.extensions.pytest_plugin.environment import export  # noqa: PLC0415 - loads the cluster code
 

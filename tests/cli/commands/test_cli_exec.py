@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.gateway.settings import SETTINGS_FILE, GatewaySettings, write_settings
+from kvctl.gateway.gateway_types import REDIS
+from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory
 from kvctl_node.runtime.curve_keys import create_keys
 from tests.cli.cli_run import Command
@@ -54,7 +55,7 @@ def test_the_program_finds_the_cluster_and_its_gateway(
 def test_nothing_runs_if_the_gateway_is_down(shop: ClusterDirectory) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other_server:
         port = other_server.getsockname()[1]
-        write_settings(shop, GatewaySettings(port=port))
+        REDIS.write_settings(shop, GatewaySettings(port=port))
         taken = execute("echo", "ran")
     stopped = execute("echo", "ran")
     for outcome in (taken, stopped):
@@ -65,10 +66,10 @@ def test_nothing_runs_if_the_gateway_is_down(shop: ClusterDirectory) -> None:
 
 
 def test_nothing_runs_if_the_gateway_settings_are_corrupt(shop: ClusterDirectory) -> None:
-    (shop.path / SETTINGS_FILE).write_text("{")
+    REDIS.settings_path(shop).write_text("{")
     outcome = execute("echo", "ran")
     assert (outcome.returncode, outcome.stdout) == (2, "")
-    assert SETTINGS_FILE in outcome.stderr
+    assert REDIS.settings_path(shop).name in outcome.stderr
 
 
 @pytest.mark.ci

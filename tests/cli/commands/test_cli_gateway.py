@@ -25,7 +25,10 @@ def serving(shop: ClusterDirectory, monkeypatch: pytest.MonkeyPatch) -> set[Gate
     kinds = {REDIS, HTTP}
 
     def set_gateway(_: BuiltinEngine, kind: GatewayKind[Any], settings: Any) -> None:
-        kind.write_settings(shop, settings)
+        if settings is None:
+            kind.disable(shop)
+        else:
+            kind.write_settings(shop, settings)
 
     monkeypatch.setattr(BuiltinEngine, "set_gateway", set_gateway)
     monkeypatch.setattr(sidecars, "is_serving", lambda directory, settings, kind: kind in kinds)
@@ -53,6 +56,29 @@ def test_omitted_options_keep_their_values(
         assert kvctl("gateway", "http", *options.split()).code == 0
     saved = HTTP.read_settings(shop)
     assert (saved.port, saved.token_file) == (7102, str(tmp_path / "secret"))
+
+
+@pytest.mark.parametrize("kind", [REDIS, HTTP], ids=["redis", "http"])
+def test_only_an_explicit_option_removes_or_weakens_a_secret(
+    kvctl: Command, shop: ClusterDirectory, kind: GatewayKind[Any]
+) -> None:
+    def start(*options: str) -> tuple[bool, str | None]:
+        assert kvctl("gateway", kind.name, *options).code == 0
+        settings = kind.read_settings(shop)
+        return settings.auth, kind.secret_file(settings)
+
+    own = f"--{kind.secret_name}-file=/secret"
+    assert start("--no-auth") == start() == (False, None)
+    kvctl("gateway", "off")
+    assert start() == (True, None)
+    assert start(own) == (True, "/secret")
+    kvctl("gateway", "off")
+    kvctl("gateway", "off")
+    assert start() == (True, "/secret")
+    assert start("--reset-auth") == (True, None)
+    kvctl("gateway", "off")
+    assert start() == (True, None)
+    assert kvctl("gateway", kind.name, own, "--no-auth").code == 2
 
 
 @pytest.mark.parametrize(

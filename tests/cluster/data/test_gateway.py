@@ -18,7 +18,8 @@ from kvctl.api import Cluster
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle.sidecars import find_gateway
 from kvctl.errors import NodeStartError, PortTakenError
-from kvctl.gateway.settings import GatewaySettings, read_settings, write_settings
+from kvctl.gateway.gateway_types import REDIS
+from kvctl.gateway.settings import GatewaySettings
 from kvctl_node.errors import ConfigError
 from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.support.ports import free_ports
@@ -151,11 +152,11 @@ def test_invalid_settings_leave_the_gateway_running(two_nodes: Cluster, port: in
 def test_another_server_on_the_port_is_not_mistaken_for_the_gateway(
     two_nodes: Cluster, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    original = read_settings(two_nodes.directory)
+    original = REDIS.read_settings(two_nodes.directory)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         taken = GatewaySettings(port=listener.getsockname()[1])
         try:
-            write_settings(two_nodes.directory, taken)
+            REDIS.write_settings(two_nodes.directory, taken)
             assert not two_nodes.gateway().running
             # Simulate a server that takes the port between the check and the gateway's bind.
             monkeypatch.setattr("kvctl.cluster.lifecycle.sidecars.check_port", lambda *_: None)

@@ -41,7 +41,9 @@ def test_every_interface_reaches_the_test_cluster(app, kvctl_client, kvctl_env):
     http.request("PUT", "/kv/http", "x")
     assert http.getresponse().status == 200
     assert {found.key for found in kvctl_client.scan()} == {b"seed", b"cli", b"redis", b"http"}
-    assert set(kvctl_env) == {"KVCTL_HOME", "KVCTL_CLUSTER", "REDIS_URL", "KVCTL_HTTP_URL"}
+    assert set(kvctl_env) == {
+        "KVCTL_HOME", "KVCTL_CLUSTER", "REDIS_URL", "KVCTL_HTTP_URL", "KVCTL_HTTP_TOKEN"
+    }
 
 def test_other_tests_keep_their_environment(kvctl_proc, kvctl_client, untouched):
     kvctl_client.put("left behind", "x")

@@ -25,7 +25,7 @@ def is_like_new(kvctl_env, kvctl_proc):
     assert kvctl_proc.config.repair.keys_per_s != 123
     assert kvctl_proc.client().put("lock:a", "me", if_absent=True).revision == 1
     assert redis.from_url(kvctl_env["REDIS_URL"]).incr("n") == 1
-    assert not kvctl_proc.gateway().password
+    assert ":secret@" not in kvctl_env["REDIS_URL"]
 
 def test_adds_a_node(kvctl_proc):
     kvctl_proc.add_node()

@@ -13,6 +13,8 @@ import pytest
 
 import kvctl
 from kvctl.errors import CopiedClusterError
+from kvctl.gateway.gateway_types import REDIS
+from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import open_cluster
 from kvctl_node.config.loader import load_config
 from kvctl_node.ring.partitioner import partition_of
@@ -45,8 +47,10 @@ def test_copied_home_becomes_an_independent_cluster(homes: tuple[ShopHome, ShopH
     first, copy = homes
     with pytest.raises(CopiedClusterError, match="copied from"):
         open_cluster("shop", copy.path)
+    secret = REDIS.access(copy.shop.directory, GatewaySettings()).secret
     [announcement] = copy.up()
     assert "new encryption keys and ports" in announcement
+    assert REDIS.access(copy.shop.directory, GatewaySettings()).secret != secret
     copy.shop.kill("n2")  # n1 alone has all of the copied data.
     with copy.connect() as client:
         assert [client.get(key, r=1).value for key in KEYS] == [b"first"] * len(KEYS)

@@ -11,19 +11,53 @@ from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import ConfigError
 
 
-def test_the_generated_password_moves_with_its_cluster(tmp_path):
+@pytest.mark.parametrize(
+    ("kind", "saved"),
+    [(REDIS, '{"port": 1, "password_file": ""}'), (HTTP, '{"port": 1, "token_file": null}')],
+)
+def test_saved_settings_without_a_secret_get_a_private_one(tmp_path, kind, saved):
+    directory = ClusterDirectory(tmp_path)
+    kind.settings_path(directory).write_text(saved)
+    access = kind.access(directory, kind.read_settings(directory))
+    assert len(access.secret) >= 32
+    assert access == kind.access(directory, kind.settings_type()) == (access.secret, True)
+    assert kind.generated_secret_path(directory).stat().st_mode & 0o777 == 0o600
+
+
+def test_only_a_generated_secret_without_scripts_is_waived(tmp_path):
+    directory = ClusterDirectory(tmp_path)
+    (own := tmp_path / "own").write_text("secret\n")
+    assert REDIS.access(directory, GatewaySettings(password_file=str(own))) == (b"secret", False)
+    assert HTTP.access(directory, HttpGatewaySettings(token_file=str(own))) == (b"secret", False)
+    assert not REDIS.access(directory, GatewaySettings(scripts=True)).trusts_owner
+    assert not REDIS.access(directory, GatewaySettings(auth=False)).secret
+    with pytest.raises(ConfigError, match="without authentication"):
+        REDIS.check(GatewaySettings(password_file=str(own), auth=False))
+
+
+def test_a_generated_password_that_the_settings_name_moves_with_its_cluster(tmp_path):
     (old := tmp_path / "old").mkdir()
-    settings = REDIS.with_secret(ClusterDirectory(old), GatewaySettings(scripts=True))
-    password = settings.password()
+    (old / "gateway.password").write_text("secret\n")
+    settings = GatewaySettings(scripts=True, password_file=str(old / "gateway.password"))
+    REDIS.write_settings(ClusterDirectory(old), settings)
     moved = ClusterDirectory(old.rename(tmp_path / "new"))
-    assert REDIS.with_secret(moved, settings).password() == password != b""
+    assert REDIS.access(moved, REDIS.read_settings(moved)) == (b"secret", False)
+
+
+def test_a_missing_file_of_the_user_is_not_replaced_by_a_generated_password(tmp_path):
+    directory = ClusterDirectory(tmp_path)
+    REDIS.access(directory, GatewaySettings())
+    REDIS.write_settings(directory, GatewaySettings(password_file=str(tmp_path / "gone")))
+    with pytest.raises(ConfigError, match="gone") as raised:
+        REDIS.check(REDIS.read_settings(directory))
+    assert "--reset-auth" in raised.value.hint
 
 
 @pytest.mark.parametrize(("lupa", "error"), [(None, NodeStartError), ("found", ConfigError)])
 def test_scripts_require_lupa_and_a_password(monkeypatch, lupa, error):
     monkeypatch.setattr(gateway_types, "find_spec", lambda _: lupa)
     with pytest.raises(error, match="Lua scripts require"):
-        REDIS.check(GatewaySettings(scripts=True))
+        REDIS.check(GatewaySettings(scripts=True, auth=False))
 
 
 @pytest.mark.parametrize(

@@ -39,18 +39,16 @@ def reject_web_pages(request: web.BaseRequest) -> None:
         )
 
 
-def check_token(request: web.BaseRequest, token: str | None) -> None:
-    """Raise a 401 `HttpError` unless the request has the token, or `token` is None."""
-    if token is None:
-        return
+def check_token(request: web.BaseRequest, token: bytes) -> None:
+    """Raise a 401 `HttpError` unless the request has the token."""
     scheme, _, sent = request.headers.get("Authorization", "").partition(" ")
-    if not (
-        scheme.lower() == "bearer" and sent.isascii() and hmac.compare_digest(sent.strip(), token)
-    ):
+    is_bearer = scheme.lower() == "bearer" and sent.isascii()
+    if not (is_bearer and hmac.compare_digest(sent.strip().encode(), token)):
         raise HttpError(
             401,
             "unauthorized",
             "the token is missing or incorrect",
-            hint="send the header `Authorization: Bearer TOKEN`",
+            hint="send the header `Authorization: Bearer TOKEN`; `kvctl exec` sets "
+            "KVCTL_HTTP_TOKEN",
             headers={"WWW-Authenticate": 'Bearer realm="kvctl"'},
         )

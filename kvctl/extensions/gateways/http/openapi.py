@@ -24,7 +24,12 @@ from kvctl.schemas.data import (
     SetUpdateDocument,
     VersionDocument,
 )
-from kvctl.schemas.http import HttpHealthDocument, KeyPageDocument, SetUpdateRequest
+from kvctl.schemas.http import (
+    ConflictDocument,
+    HttpHealthDocument,
+    KeyPageDocument,
+    SetUpdateRequest,
+)
 from kvctl_node import VERSION
 from kvctl_node.causality.crdt import INTEGER_MAX, INTEGER_MIN
 from kvctl_node.config import ClusterConfig
@@ -33,7 +38,7 @@ from kvctl_node.config.data_centers import QUORUM_NAMES
 Json = dict[str, Any]
 
 _DOCUMENTS: Final = (
-    *(GetDocument, VersionDocument, PutDocument, KeyPageDocument),
+    *(GetDocument, ConflictDocument, VersionDocument, PutDocument, KeyPageDocument),
     *(IncrementDocument, SetUpdateDocument, SetUpdateRequest),
     *(HttpHealthDocument, ErrorDocument, ErrorDetails),
 )
@@ -160,10 +165,10 @@ def _key_operations(config: ClusterConfig) -> Json:
             "parameters": _query(config, inputs.READ_PARAMETERS),
             "responses": {
                 "200": found | _headers(CONTEXT_HEADER, "ETag", TYPE_HEADER, STALE_HEADER),
-                "300": _json("The key has conflicting siblings.", GetDocument)
-                | _headers(CONTEXT_HEADER, STALE_HEADER),
                 "304": unchanged | _headers(CONTEXT_HEADER, "ETag"),
                 "404": _json("The key has no value.", ErrorDocument) | _headers(CONTEXT_HEADER),
+                "409": _json("The key has conflicting siblings.", ConflictDocument)
+                | _headers(CONTEXT_HEADER, STALE_HEADER),
                 **failed,
                 **_errors(*_COMMON_ERRORS),
             },

@@ -8,7 +8,8 @@ from typing import Final
 import msgspec
 from aiohttp import web
 
-from kvctl.errors import ClusterUnreachableError, ExitCode, KvctlError, exit_code_of
+from kvctl.client.results import GetResult
+from kvctl.errors import ClusterUnreachableError, ConflictError, ExitCode, KvctlError, exit_code_of
 from kvctl.schemas.cluster import ErrorDetails, ErrorDocument
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import (
@@ -92,16 +93,27 @@ def json_response(
     )
 
 
+def conflict_response(result: GetResult, headers: Mapping[str, str]) -> web.Response:
+    """Return a key's siblings as an error, so that no client takes them for the value."""
+    error = ConflictError(
+        f"key '{result.text}' has {len(result.siblings)} conflicting siblings",
+        hint=f"merge them, and PUT the result with this response's {CONTEXT_HEADER} header",
+    )
+    return json_response({**result.to_json(), "error": _details(error)}, 409, headers)
+
+
+def _details(error: StoreError) -> ErrorDetails:
+    return ErrorDetails(
+        code=int(exit_code_of(error)),
+        kind=error.kind,
+        message=escape_unprintable(error.message),
+        hint=escape_unprintable(error.hint),
+    )
+
+
 def error_response(error: StoreError) -> web.Response:
     """Return the CLI's JSON error object, with the status code that matches the error."""
-    document = ErrorDocument(
-        ErrorDetails(
-            code=int(exit_code_of(error)),
-            kind=error.kind,
-            message=escape_unprintable(error.message),
-            hint=escape_unprintable(error.hint),
-        )
-    )
+    document = ErrorDocument(_details(error))
     if isinstance(error, HttpError):
         return json_response(document, error.status, error.headers)
     status = next((code for kind, code in _STATUS_CODES if isinstance(error, kind)), 500)

@@ -32,11 +32,13 @@ from kvctl.extensions.gateways.http.responses import (
     STALE_HEADER,
     TYPE_HEADER,
     HttpError,
+    conflict_response,
     etag_header,
     json_response,
     not_modified_response,
     value_response,
 )
+from kvctl.gateway.settings import Access
 from kvctl.schemas.http import HttpHealthDocument, KeyPageDocument
 from kvctl.text.durations import parse_ttl
 from kvctl_node.config import ClusterConfig
@@ -81,14 +83,14 @@ class HttpApi:
         client: PagingClient,
         config: ClusterConfig,
         *,
-        token: str | None,
+        access: Access,
         stall_timeout_s: float = STALL_TIMEOUT_S,
         allow_stale: bool = False,
     ) -> None:
         self.use_client(client)
         self.config = config
         self.stall_timeout_s = stall_timeout_s
-        self._token = token
+        self.access = access
         self._allow_stale = allow_stale or None  # None follows the cluster's setting.
 
     def use_client(self, client: PagingClient) -> None:
@@ -96,12 +98,15 @@ class HttpApi:
         self.client = client
         name_stale_option(client, "`?allow_stale=true`")
 
-    async def respond(self, request: web.BaseRequest) -> web.Response:
-        """Run the operation that a request selects. Raises a `StoreError` if it fails."""
+    async def respond(self, request: web.BaseRequest, *, is_trusted: bool) -> web.Response:
+        """Run the operation that a request selects. Raises a `StoreError` if it fails.
+
+        Set `is_trusted` if the request's connection needs no token.
+        """
         reject_web_pages(request)
         path = request.rel_url.raw_path
-        if path not in MANAGEMENT_PATHS:
-            check_token(request, self._token)
+        if not is_trusted and path not in MANAGEMENT_PATHS:
+            check_token(request, self.access.secret)
         operations = self._operations(path)
         operation = operations.get("GET" if request.method == "HEAD" else request.method)
         if operation is None:
@@ -145,7 +150,7 @@ class HttpApi:
             message = f"key '{result.text}' not found"
             raise HttpError(404, "not_found", message, headers=headers, exit_code=ExitCode.NO)
         if len(result.siblings) > 1:
-            return json_response(result.to_json(), 300, headers)
+            return conflict_response(result, headers)
         if result.revision and (preconditions := Preconditions.parse(request)):
             if not preconditions.if_match_holds(result.revision):
                 raise precondition_error(result)
@@ -291,7 +296,7 @@ class HttpApi:
         return True
 
     async def _openapi(self, request: web.BaseRequest) -> web.Response:
-        return json_response(describe_api(self.config, requires_token=self._token is not None))
+        return json_response(describe_api(self.config, requires_token=bool(self.access.secret)))
 
 
 def _common(query: dict[str, str]) -> dict[str, Any]:

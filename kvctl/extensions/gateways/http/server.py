@@ -62,7 +62,8 @@ async def _run(directory: ClusterDirectory) -> None:
     connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(PagingClient(config, directory.keys))
-        api = HttpApi(client, config, token=settings.token(), allow_stale=settings.allow_stale)
+        access = HTTP.access(directory, settings)
+        api = HttpApi(client, config, access=access, allow_stale=settings.allow_stale)
         connections = _Connections(SharedCounts(directory.path).claim)
         connections.error_log = ErrorLog(directory, HTTP.name)
         plan = PlanFollower(directory, HTTP.name, connections.discard_requests)
@@ -138,6 +139,7 @@ async def start_server(
 async def _handle(
     api: HttpApi, connections: _Connections, request: web.BaseRequest
 ) -> web.StreamResponse:
+    assert isinstance(request.protocol, _Connection)
     connections.handlers.add(task := request.task)
     faults = connections.interceptors.faults
     is_counted = faults.is_counting and request.path not in MANAGEMENT_PATHS
@@ -145,7 +147,7 @@ async def _handle(
         if is_counted:
             await _count_message(request, lambda: faults.requests)
         try:
-            response = await api.respond(request)
+            response = await api.respond(request, is_trusted=request.protocol.is_trusted)
         except StoreError as error:
             response = error_response(error)
             connections.log_error(request, error, response.status)
@@ -202,6 +204,9 @@ class _Connection(web.RequestHandler):
         )
         self._connections = connections
         self._connections_max = connections_max
+        self._access = api.access
+        self.is_trusted = False
+        """Whether the connection's requests need no token."""
         self._is_at_eof = False
         self._stall_timeout_s = api.stall_timeout_s
         self._header_timer: asyncio.TimerHandle | None = None
@@ -234,6 +239,7 @@ class _Connection(web.RequestHandler):
         self._socket_transport = transport
         connections = self._connections
         if len(connections.open) < self._connections_max or connections.evict_idle():
+            self.is_trusted = self._access.trusts(transport.get_extra_info("socket"))
             super().connection_made(transport)
             connections.open.add(self)
             connections.interceptors.intercept(self)

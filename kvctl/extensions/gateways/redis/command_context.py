@@ -25,6 +25,7 @@ from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter
 from kvctl.extensions.gateways.redis.resp_encoder import Value
 from kvctl.extensions.gateways.redis.script_worker import ScriptWorker
 from kvctl.extensions.gateways.redis.session import RedisSession, ReplySlot, Watch
+from kvctl.gateway.settings import Access
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError, TooLargeError
 
@@ -77,15 +78,14 @@ class GatewayContext(KeyContext):
         command_table: Mapping[bytes, RedisCommand],
         *,
         port: int,
-        password: bytes,
+        access: Access,
         batches_transactions: bool = False,
     ) -> None:
-        """Create the context. An empty `password` disables authentication."""
         self.command_table = command_table
         self.use_batch(batch)
         self.config = config
         self.port = port
-        self.password = password
+        self.access = access
         self.batches_transactions = batches_transactions
         self.sessions: dict[int, RedisSession] = {}
         """Open sessions by ID."""

@@ -83,7 +83,7 @@ def _quit(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> 
 def _auth(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     if len(arguments) > 3:
         reply.set_error("syntax error: expected AUTH [username] password")
-    elif not gateway.password and len(arguments) == 2:
+    elif not gateway.access.secret and len(arguments) == 2:
         reply.set_error(_NO_PASSWORD)
     elif _authenticate(gateway, reply.session, arguments[1:]):
         reply.data = OK
@@ -94,12 +94,12 @@ def _auth(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> 
 def _authenticate(gateway: GatewayContext, session: RedisSession, credentials: list[bytes]) -> bool:
     """Check `[user, password]` or `[password]`, and return True on success.
 
-    The only user is `default`. If the gateway has no password, any credentials are accepted.
+    The only user is `default`. If the connection needs no password, any credentials are accepted.
     """
-    if not gateway.password:
+    if session.is_trusted:
         return True
     user, password = credentials if len(credentials) == 2 else (b"default", credentials[0])
-    is_valid = hmac.compare_digest(password, gateway.password) and user == b"default"
+    is_valid = hmac.compare_digest(password, gateway.access.secret) and user == b"default"
     if is_valid:
         session.set_authenticated(authenticated=True)
     return is_valid
@@ -151,19 +151,18 @@ def _hello(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) ->
 def _reset(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     """Restore the connection's initial state. Pools send RESET before reusing a connection."""
     reply.session.reset()
-    reply.session.set_authenticated(authenticated=not gateway.password)
+    reply.session.set_authenticated(authenticated=reply.session.is_trusted)
     reply.data = b"+RESET\r\n"
 
 
 def _select(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    if parse_int(arguments[1]) == 0:
-        reply.data = OK
-    else:
-        reply.set_error(
+    if parse_int(arguments[1]) != 0:
+        raise InvalidRequestError(
             "DB index is out of range: only database 0 is supported; use a key prefix or a second "
-            "cluster for a separate database. This connection stays on database 0, so later "
-            "commands, including FLUSHDB, apply to it"
+            "cluster for a separate database"
         )
+    reply.session.has_failed_select = False
+    reply.data = OK
 
 
 def _client(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:

@@ -7,7 +7,10 @@ from typing import Final
 from kvctl.extensions.gateways.redis.atomic_commands import NO_ATOMIC_UPDATE
 from kvctl.extensions.gateways.redis.command_context import GatewayContext
 from kvctl.extensions.gateways.redis.command_table import BASIC_COMMANDS
-from kvctl.extensions.gateways.redis.connection_commands import NO_AUTH_COMMANDS
+from kvctl.extensions.gateways.redis.connection_commands import (
+    CONNECTION_COMMANDS,
+    NO_AUTH_COMMANDS,
+)
 from kvctl.extensions.gateways.redis.resp_encoder import UnsupportedError, failure, label
 from kvctl.extensions.gateways.redis.script_commands import SCRIPT_COMMANDS
 from kvctl.extensions.gateways.redis.session import RedisSession
@@ -19,6 +22,10 @@ from kvctl.extensions.gateways.redis.transaction_commands import (
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 COMMANDS: Final = {**TRANSACTION_COMMANDS, **SCRIPT_COMMANDS, **BASIC_COMMANDS}
+_WITHOUT_DATABASE: Final = frozenset(
+    (*CONNECTION_COMMANDS, b"INFO", b"SCRIPT", b"MULTI", b"EXEC", b"DISCARD", b"UNWATCH")
+)
+"""The commands that work after a failed SELECT, which clients such as `redis-cli -n` ignore."""
 
 _COLLECTIONS = """
     LPUSH RPUSH LPOP RPOP LRANGE LLEN LINDEX LSET LREM LTRIM BLPOP BRPOP HSET HSETNX HGET HGETALL
@@ -64,6 +71,11 @@ def dispatch(gateway: GatewayContext, session: RedisSession, arguments: list[byt
     try:
         if command is None or not command.accepts(len(arguments)):
             raise _rejection(name)
+        if session.has_failed_select and name not in _WITHOUT_DATABASE:
+            raise InvalidRequestError(
+                f"{label(name)} was not executed because SELECT failed on this connection; send "
+                "SELECT 0 to use the only database"
+            )
         if session.transaction is None or name in NEVER_QUEUED:
             command.run(gateway, reply, arguments)
         else:
@@ -71,6 +83,8 @@ def dispatch(gateway: GatewayContext, session: RedisSession, arguments: list[byt
     except StoreError as error:
         # Handlers validate their arguments before starting any request.
         reply.data = failure(error)
+        if name == b"SELECT" and arguments[1:] != [b"0"]:
+            session.has_failed_select = True
         if session.transaction is not None and not session.transaction.failure:
             session.transaction.failure = "of previous errors."
 

@@ -38,7 +38,7 @@ from kvctl.extensions.gateways.redis.resp_parser import FrameError
 from kvctl.extensions.gateways.redis.script_worker import ScriptWorker
 from kvctl.extensions.gateways.redis.session import CONNECTIONS_MAX, RedisSession
 from kvctl.gateway.gateway_types import REDIS
-from kvctl.gateway.settings import GatewaySettings, listen, read_settings
+from kvctl.gateway.settings import GatewaySettings, listen
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.faulty_socket import FaultySocket
 from kvctl.tcp_faults.gateway_files import POLL_INTERVAL_S, PlanFollower
@@ -68,11 +68,11 @@ def _new_client(
 
 def run_gateway(directory: ClusterDirectory) -> None:
     """Serve until the cluster is stopped or removed. Raise `StoreError` if startup fails."""
-    settings, config = read_settings(directory), directory.load()
+    settings, config = REDIS.read_settings(directory), directory.load()
     if settings is None:
         return
     REDIS.check(settings)
-    password = settings.password()
+    access = REDIS.access(directory, settings)
     connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
     selector = selectors.DefaultSelector()
     script_worker = ScriptWorker(selector)
@@ -95,7 +95,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
             config,
             COMMANDS,
             port=settings.port,
-            password=password,
+            access=access,
             batches_transactions=settings.transactions == "batch",
         )
         if settings.scripts:
@@ -135,8 +135,8 @@ _READ, _WRITE = selectors.EVENT_READ, selectors.EVENT_WRITE
 class RedisConnection(RedisSession):
     """A session and its socket."""
 
-    def __init__(self, sock: socket.socket, number: int, address: str, *, authenticated: bool):
-        super().__init__(number, address, authenticated=authenticated)
+    def __init__(self, sock: socket.socket, number: int, address: str, *, is_trusted: bool):
+        super().__init__(number, address, is_trusted=is_trusted)
         self.socket = sock
         self.faulty: FaultySocket | None = None
         """The wrapper through which the connection reads and writes during a client fault."""
@@ -274,10 +274,8 @@ class GatewayServer:
             return
         self._gateway.connections_accepted += 1
         number = self._gateway.connections_accepted
-        needs_no_password = not self._gateway.password
-        connection = RedisConnection(
-            sock, number, f"{host}:{port}", authenticated=needs_no_password
-        )
+        is_trusted = self._gateway.access.trusts(sock)
+        connection = RedisConnection(sock, number, f"{host}:{port}", is_trusted=is_trusted)
         connection.on_error = self.on_error
         self._connections[number] = self._gateway.sessions[number] = connection
         self._selector.register(sock, _READ, connection)

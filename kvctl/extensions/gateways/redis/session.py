@@ -70,9 +70,10 @@ class Watch(msgspec.Struct):
 class RedisSession:
     """The protocol state of one client connection."""
 
-    def __init__(self, number: int, address: str = "", *, authenticated: bool) -> None:
-        """Create a session. Set `authenticated` if the client does not need to send a password."""
+    def __init__(self, number: int, address: str = "", *, is_trusted: bool) -> None:
         self.id = number
+        self.is_trusted = is_trusted
+        """True if the client does not need to send a password."""
         self.address = address
         self.library = {"lib-name": "", "lib-ver": ""}
         """The client library's name and version, from CLIENT SETINFO."""
@@ -94,7 +95,7 @@ class RedisSession:
         self.parser = RespParser()
         self.on_error: Callable[[list[bytes] | None, bytes], None] | None = None
         """Called with a command and its error reply, before that reply is sent."""
-        self.set_authenticated(authenticated=authenticated)
+        self.set_authenticated(authenticated=is_trusted)
 
     def reset(self) -> None:
         """Restore the defaults of all settings that the client can change."""
@@ -106,6 +107,8 @@ class RedisSession:
         self.transaction: Transaction | None = None
         """The open transaction, from MULTI until EXEC or DISCARD."""
         self.watch = Watch()
+        self.has_failed_select = False
+        """True if the client may believe that it is using another database than 0."""
 
     def with_released(self, commands: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
         """Yield each command, followed by those that it released if it was an EXEC."""

@@ -62,7 +62,7 @@ class Snapshot(KeyContext):
         """`load` returns a key's state before the block, or raises `BlockAbortedError`."""
         self._now_us, self._value_bytes_max = now_us, value_bytes_max
         self._memory = _MemoryBatch(load, self.now_ms(), self.check_length)
-        self._session = RedisSession(0, authenticated=True)
+        self._session = RedisSession(0, is_trusted=True)
         self.written = self._memory.written
         """The state to commit. A write of the same value counts, because WATCH must notice it."""
         self.batch, self.scheduler = self._memory, KeyScheduler(self._memory, lambda: 0.0)

@@ -38,7 +38,7 @@ from kvctl.extensions.simulate.faults.expiries import KeyUse
 from kvctl.extensions.simulate.redis.backend import Executed, LackingFeatureError, Listener
 from kvctl.extensions.simulate.runs.run import Run
 from kvctl.extensions.simulated_cluster.tasks import Signal, Task
-from kvctl.gateway.settings import REDIS_PORT
+from kvctl.gateway.settings import REDIS_PORT, Access
 from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError, StoreError
 from kvctl_node.protocol.client_messages import ClientConditionalPut, ClientPut, ClientRequest
@@ -79,7 +79,7 @@ class GatewayServer(GatewayContext):
             run.cluster.latency_s = NEGLIGIBLE_LATENCY_S
         self._client: Client = run.driver.client("gateway", timeout_s=OPERATION_TIMEOUT_S)
         batch, config = self._client.batch(), run.cluster.config
-        super().__init__(batch, config, COMMANDS, port=REDIS_PORT, password=b"")
+        super().__init__(batch, config, COMMANDS, port=REDIS_PORT, access=Access())
         self.batches_transactions, self.scripts, self.run_across_keys = True, {}, self._run_block
         self._jobs: deque[Callable[[], None]] = deque()
         self._unfinished = 0
@@ -99,7 +99,7 @@ class GatewayServer(GatewayContext):
 
     def connect(self, listener: Listener) -> _Session:
         self.connections_accepted += 1
-        session = RedisSession(self.connections_accepted, authenticated=True)
+        session = RedisSession(self.connections_accepted, is_trusted=True)
         self.sessions[session.id] = session
         return _Session(self, session)
 

@@ -19,6 +19,7 @@ from kvctl.extensions.gateways.http import inputs, routes
 from kvctl.extensions.gateways.http.openapi import describe_api
 from kvctl.extensions.gateways.http.responses import CONTEXT_HEADER, TYPE_HEADER, HttpError
 from kvctl.extensions.gateways.http.routes import HttpApi
+from kvctl.gateway.settings import Access
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.errors import (
     ConditionFailedError,
@@ -100,7 +101,9 @@ def respond(
         content=Mock(iter_any=chunks),
     )
     return asyncio.run(
-        HttpApi(client, CONFIG, token=None, allow_stale=allow_stale).respond(request)
+        HttpApi(client, CONFIG, access=Access(), allow_stale=allow_stale).respond(
+            request, is_trusted=True
+        )
     )
 
 
@@ -199,7 +202,10 @@ def test_a_read_returns_the_value_its_siblings_or_its_absence_with_the_context(
 
     client.get.return_value = conflict = read_result(b"a", b"b")
     response = respond(client, "GET /kv/k")
-    assert (response.status, response.headers[CONTEXT_HEADER]) == (300, conflict.context)
+    assert (response.status, response.headers[CONTEXT_HEADER]) == (409, conflict.context)
+    error = json.loads(response.body)["error"]
+    assert (error["kind"], error["code"]) == ("conflict", 6)
+    assert json.loads(response.body)["context"] == conflict.context
     assert [sibling["value"] for sibling in json.loads(response.body)["siblings"]] == ["a", "b"]
 
     client.get.return_value = Mock(
@@ -311,4 +317,4 @@ def test_the_api_description_has_the_parameter_and_the_header_of_stale_reads() -
     assert schemas["allow_stale"] == {"type": "boolean"}
     stale = "X-Kvctl-Possibly-Stale"
     assert get["responses"]["200"]["headers"].keys() == {CONTEXT_HEADER, TYPE_HEADER, "ETag", stale}
-    assert get["responses"]["300"]["headers"].keys() == {CONTEXT_HEADER, stale}
+    assert get["responses"]["409"]["headers"].keys() == {CONTEXT_HEADER, stale}

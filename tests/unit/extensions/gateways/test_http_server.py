@@ -17,7 +17,7 @@ import pytest
 from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.gateways.http.routes import HttpApi
 from kvctl.extensions.gateways.http.server import HEADER_BYTES_MAX, start_server
-from kvctl.gateway.settings import HOST, listen
+from kvctl.gateway.settings import HOST, Access, listen
 from kvctl_node.config.sections import LimitsConfig
 from kvctl_node.errors import (
     ConditionFailedError,
@@ -46,7 +46,7 @@ class Gateway:
         self.client.increment.return_value = self.client.put.return_value
         config = Mock(limits=LimitsConfig(value_bytes_max=VALUE_BYTES_MAX), partitions=8)
         config.name, config.names = "shop", ("n1", "n2")
-        self.api = HttpApi(self.client, config, token="secret")
+        self.api = HttpApi(self.client, config, access=Access(b"secret"))
 
     @asynccontextmanager
     async def serving(self, connections_max: int = 8) -> AsyncIterator[int]:

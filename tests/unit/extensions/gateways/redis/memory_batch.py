@@ -18,6 +18,7 @@ from kvctl.extensions.gateways.redis.dispatch import COMMANDS, dispatch
 from kvctl.extensions.gateways.redis.lua_interpreter import LuaInterpreter
 from kvctl.extensions.gateways.redis.session import RedisSession
 from kvctl.extensions.gateways.redis.snapshot import run_attempt
+from kvctl.gateway.settings import Access
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.causality.crdt import Updated, Updater
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object
@@ -196,7 +197,7 @@ class MemoryGateway:
     def __init__(self, password: bytes = b"", *, scripts: bool = False) -> None:
         self.batch = MemoryBatch()
         self.store = GatewayContext(
-            cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, password=password
+            cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, access=Access(password)
         )
         self._script_jobs: list[Callable[[], None]] = []
         if scripts:
@@ -209,7 +210,7 @@ class MemoryGateway:
 
     def session(self) -> RedisSession:
         number = len(self.store.sessions) + 1
-        session = RedisSession(number, authenticated=not self.store.password)
+        session = RedisSession(number, is_trusted=not self.store.access.secret)
         self.store.sessions[number] = session
         return session
 

@@ -294,8 +294,22 @@ def test_command_response_prefix(gateway: MemoryGateway, line: str, answer: byte
     assert gateway.execute(gateway.session(), line).startswith(answer)
 
 
-def test_a_failed_select_warns_about_flushdb(gateway: MemoryGateway) -> None:
-    assert b"FLUSHDB" in gateway.execute(gateway.session(), "SELECT 1")
+@pytest.mark.parametrize("failure", ["SELECT 1", "SELECT x", "MULTI;SELECT 1;EXEC"])
+@pytest.mark.parametrize("remedy", ["SELECT 0", "RESET"])
+def test_a_failed_select_blocks_data_commands(
+    gateway: MemoryGateway, failure: str, remedy: str
+) -> None:
+    session = gateway.session()
+    gateway.execute(session, "SET k v")
+    for line in failure.split(";"):
+        gateway.execute(session, line)
+    for line in ("FLUSHDB", "GET k", "SET k w", "KEYS *", "DBSIZE"):
+        assert b"SELECT 0" in gateway.execute(session, line)
+    replies = [gateway.execute(session, line) for line in ("PING", "MULTI", "DEL k", "EXEC")]
+    assert [reply.split()[0] for reply in replies] == [b"+PONG", b"+OK", b"-ERR", b"-EXECABORT"]
+    assert gateway.execute(gateway.session(), "GET k") == b"$1\r\nv\r\n"
+    gateway.execute(session, remedy)
+    assert gateway.execute(session, "GET k") == b"$1\r\nv\r\n"
 
 
 def test_response_uses_the_protocol_version_of_its_request(gateway: MemoryGateway) -> None:
