@@ -802,7 +802,6 @@ class Cluster:
             `StoreError`: Reading failed, as it can for `Client.scan`.
         """
         engine = self._builtin()
-        engine.warn_if_backup_is_unchecked()
         with engine.connect(timeout_s=_REQUEST_TIMEOUT_S) as client:
             r = backups.overlapping_read_quorum(self.config.quorum)
             return backups.write_backup(client, self.name, Path(directory), r=r)

@@ -16,7 +16,6 @@ from kvctl.client.async_loop import AsyncRequestLoop
 from kvctl.client.async_scans import AsyncScan
 from kvctl.client.client import DEFAULT_TIMEOUT_S, BaseClient, Client
 from kvctl.client.contract import KeyValueClient
-from kvctl.client.observing import needs_ordinary_read
 from kvctl.client.operations import AnyOptions, MethodT, Operation
 from kvctl.client.request import Page, Pending, PendingGet
 from kvctl.client.results import GetResult
@@ -136,18 +135,12 @@ class AsyncClient(BaseClient):
             pending = await self._call(lambda: build(query))
             return pending.result()
 
-        async def read(key: bytes, coordinator: str | None, repair: str) -> PendingGet:
-            builder, options = self._builder, {"r": r, "via": coordinator, "repair": repair}
+        async def reread(key: bytes, coordinator: str | None) -> PendingGet:
+            builder, options = self._builder, {"r": r, "via": coordinator, "repair": "none"}
             encode, loop = builder.encode_get, self._loop
             return await self._call(
                 lambda: builder.get(key, encode(options, True), loop.read_bytes_max)
             )
-
-        async def reread(key: bytes, coordinator: str | None) -> PendingGet:
-            observed = await read(key, coordinator, "none")
-            if needs_ordinary_read(observed):
-                return await read(key, coordinator, "async")
-            return observed
 
         scan = AsyncScan(read_page, self._config, r=r, via=via, gaps=gaps)
         return scan.results(limit, keys_only=keys_only, reread=reread if conflicts_only else None)

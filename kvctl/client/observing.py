@@ -1,11 +1,8 @@
 """Reads for commands and views that only observe, and so should leave a stale replica stale.
 
-They ask for `repair="none"`. Nodes up to release 0.11.0 and the Cassandra engine reject that mode
-as an invalid request before they read anything, and the read is then repeated as an ordinary one.
-A request that is invalid for another reason fails again in the same way.
-
-The fallback applies to each read separately. In a cluster of mixed versions, it depends on the node
-that receives the read, and on the coordinator to which that node forwards it.
+They ask for `repair="none"`. The Cassandra engine rejects that mode as an invalid request before it
+reads anything, so `observe_key` then repeats the read as an ordinary one. A request that is invalid
+for another reason fails again in the same way.
 """
 
 from __future__ import annotations
@@ -39,19 +36,9 @@ def observe_key(client: KeyReader, key: str | bytes, **options: Unpack[GetOption
 def observe_keys(
     open_batch: Callable[[], Batch], keys: Iterable[bytes], **options: Unpack[GetOptions]
 ) -> dict[bytes, PendingGet]:
-    """Read the keys of a listing without read repair if possible, and return the finished reads."""
+    """Read the keys of a listing without read repair, and return the finished reads."""
     with open_batch() as batch:
-        reads = {key: batch.get(key, lists=True, **_without_repair(options)) for key in keys}
-        batch.wait()
-        for key, read in reads.items():
-            if needs_ordinary_read(read):
-                reads[key] = batch.get(key, lists=True, **options)
-    return reads
-
-
-def needs_ordinary_read(read: PendingGet) -> bool:
-    """Return whether a finished read with `repair="none"` has to be repeated without it."""
-    return isinstance(read.error, InvalidRequestError)
+        return {key: batch.get(key, lists=True, **_without_repair(options)) for key in keys}
 
 
 def _without_repair(options: GetOptions) -> GetOptions:

@@ -23,17 +23,10 @@ from kvctl_node.errors import (
     ConditionFailedError,
     FailureKind,
     IndeterminateError,
-    InvalidRequestError,
     StoreError,
     UnavailableError,
 )
-from kvctl_node.protocol.client_messages import (
-    ClientConditionalPut,
-    ClientGet,
-    Failed,
-    FailureCause,
-    RepairMode,
-)
+from kvctl_node.protocol.client_messages import ClientConditionalPut, Failed, FailureCause
 
 _HINT_INDETERMINATE = "read the key to check whether the write was applied; it is safe to retry"
 _HINT_MAY_DUPLICATE = (
@@ -76,12 +69,6 @@ def has_cause(error: StoreError, cause: FailureCause) -> bool:
 
 def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     """Return the error for a request whose last attempt was rejected with `failed`."""
-    if _rejects_repair_mode(pending, failed):
-        return InvalidRequestError(
-            f"cannot read without read repair: {pending.node}, or the node to which it forwarded "
-            "the read, runs release 0.11.0 or earlier",
-            hint="run `kvctl restart --all` to upgrade the nodes",
-        )
     hint = failed.hint
     if RESOLVE_PLACEHOLDER in hint:
         hint = hint.replace(RESOLVE_PLACEHOLDER, kvctl_command("resolve", pending.key.decode()))
@@ -99,16 +86,6 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
             hint=_indeterminate_hint(pending),
         )
     return error
-
-
-def _rejects_repair_mode(pending: Pending, failed: Failed) -> bool:
-    """Return whether a node rejected a get because it predates `RepairMode.NONE`."""
-    return (
-        isinstance(pending.request, ClientGet)
-        and pending.request.repair == RepairMode.NONE
-        and failed.kind == FailureKind.INVALID
-        and "repair mode" in failed.message  # The rest of the wording varies between releases.
-    )
 
 
 def lost_response_error(pending: Pending, reason: str) -> StoreError:

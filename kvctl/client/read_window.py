@@ -47,8 +47,6 @@ class ReadWindow:
         self._admitted: dict[Pending, int] = {}
         """The bytes that are reserved for each read in flight."""
         self._admitted_bytes = 0
-        self._is_enforced = False
-        """Whether a node has rejected a read. Nodes up to release 0.7.0 ignore the limit."""
         self._progress_at = 0.0
         """The time at which an admitted read last succeeded."""
 
@@ -72,7 +70,6 @@ class ReadWindow:
         """Make a read wait for room. `size` is its record's size, if a node has reported that."""
         self._admitted_bytes -= self._admitted.pop(pending, 0)
         if size:
-            self._is_enforced = True
             self._observe(size)
         pending.node, pending.retry_at, pending.is_paced = None, inf, True
         self.waiting[pending] = size
@@ -94,7 +91,7 @@ class ReadWindow:
 
     def take_blocked(self, now: float) -> list[Pending]:
         """Remove and return the waiting reads that may be small, if the window has stalled."""
-        if not self._is_enforced or now - self._progress_at < STALLED_AFTER_S:
+        if now - self._progress_at < STALLED_AFTER_S:
             return []
         blocked = [
             pending

@@ -61,7 +61,6 @@ from kvctl_node.errors import (
     ConfigError,
     InvalidRequestError,
     TooLargeError,
-    UnavailableError,
 )
 from kvctl_node.protocol.client_messages import (
     ClientConditionalPut,
@@ -85,7 +84,6 @@ _REPAIR_MODES = {mode.name.lower(): int(mode) for mode in RepairMode}
 _SET_OPERATIONS = {SET_ADD: int(UpdateOperation.ADD), SET_REMOVE: int(UpdateOperation.REMOVE)}
 _INCREMENT = int(UpdateOperation.INCREMENT)
 _ELEMENT_OVERHEAD_BYTES = 5
-_UPGRADE_HINT = "run `kvctl restart --all --rolling` to upgrade the nodes"
 
 
 QUORUM_NAMES_HINT = 'pass a number of replicas, or "one", "quorum" or "all"'
@@ -220,7 +218,9 @@ class RequestBuilder:
             context=context,
             via=options.get("via"),
             timeouts=self._timeouts(timeout_s, writes=True),
-            expiry=self._expiry(options) if "ttl_s" in options or "expires_ms" in options else None,
+            expiry=requested_expiry(options)
+            if "ttl_s" in options or "expires_ms" in options
+            else None,
             condition=self._condition(options) if has_condition(options) else None,
         )
         # Expiries, conditions and named quorums depend on more than the options, so recheck them.
@@ -235,44 +235,6 @@ class RequestBuilder:
             None if revision is None else int(revision),
             None if value is None else self.value_bytes(as_bytes(value, "`if_value`")),
         )
-
-    def _expiry(self, options: AnyOptions) -> Expiry | None:
-        """Validate the expiry of a put, if it has one.
-
-        Raises `UnavailableError` if the cluster has not enabled expiry. An older node would drop
-        the put without a response, along with the other requests in its frame.
-        """
-        expiry = requested_expiry(options)
-        refresher = self._loop.refresher
-        if expiry is None or refresher.accepts_expiry:
-            return expiry
-        self._loop.catch_up()
-        self._loop.refresh_topology()
-        if refresher.accepts_expiry is False:
-            raise UnavailableError(
-                "expiry is not enabled until every node has run kvctl 0.4.0 or later; nothing "
-                "was stored",
-                hint=_UPGRADE_HINT,
-            )
-        return expiry
-
-    def _require_data_types(self) -> None:
-        """Raise an error unless a node has reported that the cluster accepts counters and sets.
-
-        An older node would drop an update's frame, and would restore subtotals as siblings.
-        """
-        refresher = self._loop.refresher
-        if refresher.accepts_data_types:
-            return
-        self._loop.catch_up()
-        self._loop.refresh_topology()
-        if not refresher.accepts_data_types:
-            described = refresher.last_request
-            raise (described and described.error) or UnavailableError(
-                "counters and sets are not enabled until every node has run kvctl 0.5.0 or later; "
-                "nothing was stored",
-                hint=_UPGRADE_HINT,
-            )
 
     def _prepare_linearizable(self, key: bytes) -> bool:
         """Return whether a key is linearizable, and if so, fetch the topology that routes it."""
@@ -363,8 +325,6 @@ class RequestBuilder:
 
     def _update(self, kind: type[WriteT], key: str | bytes, options: EncodedWrite) -> WriteT:
         """Build the overwrite that an update extends. Like one, it is forwarded only if needed."""
-        key = self.key_bytes(key)
-        self._require_data_types()
         return cast(WriteT, self.write(key, b"", options, kind))
 
     def restore(
@@ -391,8 +351,6 @@ class RequestBuilder:
                 f"the record is too large: {len(content)} bytes (the limit is {bytes_max})",
                 hint=SIBLINGS_SIZE_HINT,
             )
-        if any(kept.types):
-            self._require_data_types()
         expires_ms = max(times_ms) if times_ms else None
         options = self.encode_write(PUT, {"w": w, "expires_ms": expires_ms})
         return self.write(

@@ -68,8 +68,6 @@ class ScanGaps:
     def __init__(self) -> None:
         self.ranges: set[int] = set()
         """Token ranges that were read from fewer than R replicas, possibly from none."""
-        self.is_exact = True
-        """False if a node could not tell which ranges had a quorum, so `ranges` is a superset."""
         self.total_ranges = 0
         """Number of token ranges in the ring."""
         self.coordinator = ""
@@ -81,8 +79,7 @@ class ScanGaps:
         return bool(self.ranges)
 
     def __str__(self) -> str:
-        count = f"{'' if self.is_exact else 'up to '}{len(self.ranges)}"
-        text = f"no read quorum for {count} of {self.total_ranges} ranges"
+        text = f"no read quorum for {len(self.ranges)} of {self.total_ranges} ranges"
         if self.unreachable:
             names = sort_names(self.unreachable)
             text += f" ({self.coordinator} cannot reach {summarize_list(names)})"
@@ -215,17 +212,7 @@ class ScanState:
             return (yield from self._partial_page(cursor, self._gaps))
 
     def _partial_page(self, cursor: ScanCursor, gaps: ScanGaps) -> PageSteps:
-        try:
-            page = yield self._query(cursor, partial=True)
-        except OverloadedError:
-            raise
-        except UnavailableError:
-            # Nodes up to release 0.3.0 reject the page instead of reporting its gaps.
-            page = yield self._query(cursor)._replace(r=1)
-            gaps.is_exact = False
-            last = self._config.partitions - 1 if page.following is None else page.following[0]
-            gaps.ranges.update(range(cursor[0], last + 1))
-            return page
+        page = yield self._query(cursor, partial=True)
         if page.without_quorum and self._via is None:
             page = yield from self._from_largest_side(cursor, page)
             self._via = page.responded[0]

@@ -51,10 +51,6 @@ class TopologyRefresher:
     def __init__(self, loop: RefreshLoop, seed_nodes: Callable[[], Sequence[NodeSpec]]) -> None:
         self._loop = loop
         self._seed_nodes = seed_nodes
-        self.accepts_expiry: bool | None = None
-        """Whether the cluster has enabled expiry, or None until a node has described it."""
-        self.accepts_data_types = False
-        """Whether a node has reported that the cluster has enabled counters and sets."""
         self._refresh_due_at = 0.0
         self._has_completed = False
         self._description: Description | None = None
@@ -141,8 +137,6 @@ class TopologyRefresher:
         reply = pending.reply
         if not isinstance(reply, Description):
             return
-        self.accepts_expiry = self.accepts_expiry or reply.expiry
-        self.accepts_data_types |= reply.data_types
         router, description = self._loop.router, replace(reply, id=0)
         if description == self._description and router.connections.keys() == reply.clients.keys():
             return  # Decoding the ring and refilling the router's cache take milliseconds.

@@ -49,7 +49,7 @@ from kvctl.cluster.permissions import (
     shared_home_diagnoses,
 )
 from kvctl.cluster.processes.orphans import is_orphan
-from kvctl.cluster.processes.version_skew import describe_releases, other_releases
+from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, RegistryError
 from kvctl.engine.inventory import Diagnosis
@@ -81,6 +81,7 @@ from kvctl.processes.discovery import (
 from kvctl.processes.foreground_marker import remove_marker
 from kvctl.processes.ports import check_ports
 from kvctl.processes.supervisor import RESUME, RUNNING
+from kvctl.text.node_names import describe_outdated_nodes
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
 from kvctl_node.config.loader import read_removals
@@ -360,7 +361,7 @@ def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Dia
         yield Diagnosis(
             "other_version",
             state.config.name,
-            f"{describe_releases(outdated)}, but the installed version is {VERSION}",
+            f"{describe_outdated_nodes(outdated)}, but the installed version is {VERSION}",
             f"run `kvctl -c {state.config.name} restart --all` to upgrade all nodes to {VERSION}",
         )
     for name in missing_sidecars(state) if processes else ():
@@ -429,15 +430,15 @@ def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diag
     except ConfigError as error:
         yield Diagnosis("unreadable_config", state.config.name, error.message, error.hint)
         return
-    if not processes:
-        return
+    if not processes or other_releases(processes):
+        return  # With another release, the membership cannot change until all nodes restart.
     try:
         with AdminClient(state.directory, state.config) as nodes:
             responses = nodes.broadcast(CHANGES, running_nodes(processes))
     except StoreError:
-        return  # a missing key or a version mismatch, which is reported separately
+        return  # a missing key, which is reported separately
     cluster = LockedLocalDeployment(state)
-    yield from membership_diagnoses(cluster, responses, other_releases(processes))
+    yield from membership_diagnoses(cluster, responses)
 
 
 def _disk_diagnoses(state: LockedState) -> Iterator[Diagnosis]:

@@ -287,6 +287,8 @@ class BuiltinEngine(Engine):
         from kvctl.processes.supervisor import START
 
         with self._lock() as state:
+            if for_s is not None:
+                state.reject_other_releases(stopping=state.select_nodes(nodes))
             stopped = apply_temporarily(
                 state, lambda: stop_nodes(state, nodes, grace_s=grace_s)[0], START, for_s
             )
@@ -303,22 +305,10 @@ class BuiltinEngine(Engine):
         with self._lock() as state:
             return restart_nodes(state, nodes, timeout_s=self._ready_timeout_s(wait))
 
-    def warn_if_backup_is_unchecked(self) -> None:
-        """Warn the caller if a node's release cannot detect that a backup omits writes."""
-        from kvctl.cluster.processes.version_skew import describe_releases, releases_before
-
-        if older := releases_before("0.6.0", self._read_state().processes()):
-            self.options.caller.warn(
-                f"{describe_releases(older)}, so the backup may lack writes that were made during "
-                "an outage; run `kvctl restart --all` to upgrade, and back up again"
-            )
-
     def _restart_one_by_one(self, nodes: Sequence[str]) -> tuple[str, ...]:
-        from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
-
         state = self._read_state()
         names = state.select_nodes(nodes)
-        reject_incompatible_nodes(state.processes())  # they could not report convergence
+        state.reject_other_releases()
         for name in names:
             self.wait("converged", timeout_s=self.options.timeout_s)
             self.restart(name)
@@ -332,6 +322,8 @@ class BuiltinEngine(Engine):
         from kvctl.processes.supervisor import START
 
         with self._lock() as state:
+            if for_s is not None:
+                state.reject_other_releases(stopping=state.select_nodes(nodes))
             return apply_temporarily(state, lambda: crash_nodes(state, nodes), START, for_s)
 
     def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
@@ -467,6 +459,10 @@ class BuiltinEngine(Engine):
 
     # ------------------------------------------------------------------ built-in engine only
 
+    def reject_other_releases(self) -> None:
+        """Raise `ClusterUnreachableError` if a node runs another kvctl release."""
+        self._read_state().reject_other_releases()
+
     def admin_client(self, timeout_s: float | None = None) -> AdminClient:
         """Return a context manager that sends admin commands directly to the nodes."""
         from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
@@ -484,6 +480,7 @@ class BuiltinEngine(Engine):
         from kvctl.cluster.config.apply import change_settings
 
         with self._lock() as state:
+            state.reject_other_releases()
             return change_settings(state, wanted)
 
     def set_gateway(self, kind: GatewayKind[SettingsT], settings: SettingsT | None) -> None:

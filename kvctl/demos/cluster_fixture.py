@@ -20,8 +20,10 @@ import msgspec
 
 from kvctl.analysis.health.quorum_summary import describe_configured_sizes
 from kvctl.api import Cluster
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.demos.command_executor import CommandResult, Execute, run_on_cluster, temporary_env
 from kvctl.demos.scenario import Scenario
+from kvctl.engine.base import EngineOptions
 from kvctl.errors import ContradictionError
 from kvctl.paths import open_cluster
 from kvctl.text.escaping import shell_quote
@@ -90,11 +92,13 @@ def engine_cluster(scenario: Scenario, engine: str, *, timeout_s: float) -> Iter
 def existing_fixture(scenario: Scenario, name: str) -> ClusterFixture:
     """Return a fixture for a cluster that is already running.
 
-    Raise `ClusterNotFoundError` if the cluster does not exist, or `ContradictionError` if the
-    scenario needs more nodes, different quorum settings or a fresh cluster.
+    Raise `ClusterNotFoundError` if the cluster does not exist, `ClusterUnreachableError` if its
+    nodes run another release, or `ContradictionError` if the scenario needs more nodes, different
+    quorum settings or a fresh cluster.
     """
     directory, config = open_cluster(name)
     _check_compatible(scenario, config)
+    BuiltinEngine(EngineOptions(name)).reject_other_releases()
     suffix = secrets.token_hex(3)
     return ClusterFixture(
         directory.name,

@@ -48,9 +48,6 @@ class Reading(NamedTuple):
     """Why there is no answer."""
 
 
-OLD_RELEASE = Reading(
-    "up", problem="it runs a release before 0.13.0; run `kvctl restart --all` to upgrade"
-)
 _REMOVED = Reading("removed", problem="it has been removed from the cluster")
 
 
@@ -66,7 +63,6 @@ class KeyCopies:
         self.now_ms = clocks[len(clocks) // 2] if clocks else now_ms
         self.node_names = config.names
         self._dcs = config.centers
-        self.has_old_nodes = OLD_RELEASE in readings.values()
         self.objects = {
             node: decode_object(answer.content) if answer.content else EMPTY_OBJECT
             for node, answer in answers.items()

@@ -1,8 +1,8 @@
 """The progress of a rebuild, a join or a repair, in the form that the CLI and the dashboard show.
 
 The nodes count the keys and estimate the totals (`kvctl_node.replication.anti_entropy.progress`).
-Nodes before release 0.8.0 report neither a total nor a rate. Their rebuilds and joins are measured
-against the size of the other nodes, and their repairs only count up.
+An old recording has neither totals nor rates. Its rebuilds are measured against the size of the
+other nodes, and its repairs only count up.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ def streaming_progress(
 
     `keys_per_range` is the average on the other nodes, including tombstones. It gives the total
     until the node has copied enough keys to estimate the total itself, or more than the average
-    predicts. Releases before 0.15.0 do not report their tombstones.
+    predicts.
     """
     total, is_copied = status.keys_total, status.partitions_copied == status.partitions
     is_rough = not is_copied and status.keys_done < _SAMPLE_KEYS_MIN

@@ -3,7 +3,7 @@
 Every release since 0.1.0 reads this file before it acts on a cluster, and refuses a number higher
 than its own. A cluster of the built-in engine records the data format of its nodes, so a release
 that introduces a data format locks out all earlier ones without any change here. Nodes never read
-the file, which lets those of the earlier release keep running during a rolling upgrade.
+the file.
 
 | Number | Written by |
 |---|---|

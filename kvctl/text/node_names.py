@@ -76,6 +76,6 @@ def describe_state(names: Collection[str], state: str, noun: str = "nodes") -> s
 
 
 def describe_outdated_nodes(versions: Mapping[str, str]) -> str:
-    """Return a phrase such as `n1,n2 still run kvctl 0.1.0`, given each node's version."""
+    """Return a phrase such as `n1,n2 still run kvctl VERSION`, given each node's version."""
     releases = " and ".join(sorted(set(versions.values())))
     return f"{format_names(versions)} still run{'s' if len(versions) == 1 else ''} kvctl {releases}"

@@ -40,6 +40,7 @@ from pathlib import Path
 
 import msgspec
 
+from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.loader import load_config
 from kvctl_node.config.node_layout import (
@@ -68,6 +69,7 @@ from kvctl_node.errors import (
 )
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.membership.rebuild_reason import RebuildReason
+from kvctl_node.protocol.codec import PEER_PROTOCOL_VERSION
 from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from kvctl_node.replication.replica.promises import Promises
 from kvctl_node.runtime.boot_id import read_boot_id
@@ -133,6 +135,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _load_config(options: argparse.Namespace) -> ClusterConfig:
     """Load and check the configuration, and raise the open file limit to what it needs."""
+    if options.protocol not in (None, PEER_PROTOCOL_VERSION):
+        # A timer or an autoscaler outlives an upgrade, and then starts the newly installed code.
+        raise ConfigError(
+            f"kvctl {options.version} cannot start {options.name}, because the installed version "
+            f"is {VERSION}",
+            hint=f"run `kvctl restart --all` to switch all nodes to {VERSION}",
+        )
     config = load_config(options.directory / "cluster.json")
     config.node(options.name)
     if options.cluster_id not in ("", config.cluster_id):
@@ -293,8 +302,8 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--name", required=True, help="node name in cluster.json")
     parser.add_argument("--nonce", required=True, help="unique ID of this process")
     parser.add_argument("--cluster-id", default="", help="expected cluster ID")
-    for name in ("--version", "--protocol"):
-        parser.add_argument(name, help="ignored; identifies the release on the command line")
+    parser.add_argument("--version", help="kvctl version, for commands that find this process")
+    parser.add_argument("--protocol", type=int, help="expected version of the peer protocol")
     parser.add_argument("--known-generation", type=int, default=0)
     parser.add_argument("--known-actor-epoch", type=int, default=0)
     return parser.parse_args(arguments)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from kvctl.analysis.merkle.merkle_lookup import AdminQueries
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import HINT_KEYS, HintKeysAnswer, HintKeysRequest
 
 
@@ -23,9 +23,6 @@ def fetch_hinted_keys(nodes: AdminQueries, holder: str, target: str) -> HintedKe
     """Ask `holder` for the head of its queue. A failure is part of the result."""
     try:
         head = nodes.query_one(holder, HINT_KEYS, HintKeysRequest(target))
-    except InvalidRequestError:  # Any target is valid, so the node does not know the command.
-        problem = f"{holder} runs an earlier release, which reports only counts"
-        return HintedKeys(holder, target, problem=problem)
     except StoreError as error:
         return HintedKeys(holder, target, problem=error.message)
     return HintedKeys(holder, target, head)

@@ -66,8 +66,6 @@ def backup(
             if has_cause(error, FailureCause.SCAN_INCOMPLETE):
                 error.hint += f", or add `-r {r}` to back up without those writes"
             raise
-    if complete:
-        run.builtin().warn_if_backup_is_unchecked()
     counts = (document.keys, document.siblings, document.bytes)
     row = (str(directory), *map(run.out.format_count, counts))
     run.out.action_result(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))

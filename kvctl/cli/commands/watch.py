@@ -83,9 +83,9 @@ def watch(
     counter or a set is reported as a put, with the current total or elements.
 
     Repair, expiry and writes with an unknown outcome can change a key without a line. Writes can
-    also be missed if a node is unresponsive when the watch starts or runs an older release, or if
-    --after spans a time without a watch. Their number appears in a warning and in the `missed`
-    field of the next JSON line. A watch fails if it falls so far behind that its events are gone.
+    also be missed if a node is unresponsive when the watch starts, or if --after spans a time
+    without a watch. Their number appears in a warning and in the `missed` field of the next JSON
+    line. A watch fails if it falls so far behind that its events are gone.
 
     --initial leaves no gap before the changes, but may print a key twice. It fails if the scan is
     incomplete. Without it, the command waits for a stopped cluster to start. With --for, all
@@ -142,7 +142,7 @@ def _warn_if_running(run: Invocation, unconfirmed: Sequence[str]) -> None:
     if names := [name for name in unconfirmed if name in running]:
         run.out.warn(
             f"{', '.join(names)} did not confirm the watch, so writes may be missed",
-            "run `kvctl status` to check for nodes that are unresponsive or run an older release",
+            "run `kvctl status` to check for unresponsive nodes",
         )
 
 

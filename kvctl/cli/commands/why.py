@@ -22,7 +22,7 @@ from kvctl.client.observing import observe_key
 from kvctl.client.results import GetResult, stored_object
 from kvctl.client.stale_reads import describe_staleness
 from kvctl.cluster.config.quorum_overlap import reads_fall_back
-from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import read_events
@@ -174,14 +174,10 @@ def _describe_renumbering(copies: KeyCopies, history: list[WriteEffect]) -> Iter
 
 
 def _read_copies(run: Invocation, key: bytes) -> KeyCopies | None:
-    """Return each node's copy, or None if the key is linearizable or a node is too old to tell."""
+    """Return each node's copy, or None if the key is linearizable."""
     if key.decode().startswith(tuple(run.engine.config.linearizable)):
         return None
-    try:
-        copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
-    except UnsupportedError:
-        return None
-    return None if copies.has_old_nodes else copies
+    return run.engine.inspect(key, timeout_s=run.request_timeout_s)
 
 
 def _observe(run: Invocation, key: bytes) -> GetResult:
@@ -260,9 +256,7 @@ def _describe_stale(result: GetResult) -> Iterator[str]:
     """Name the primary replicas whose records differed from the result of a read with `explain`."""
     explanation = result.explanation or {}
     for node, answer in sorted_by_name(explanation["answers"]):
-        if node in explanation["repair"]:
-            yield f"{node} was stale, and got a read repair because a node runs an old release."
-        elif node in explanation["primaries"] and not answer["current"]:
+        if node in explanation["primaries"] and not answer["current"]:
             yield f"{node} is stale: it returned another record, or none."
 
 

@@ -19,7 +19,7 @@ OUTDATED_KEYS_MAX = 100_000
 WARNING_INTERVAL_S = 1.0
 """Minimum time between warnings about missed writes."""
 _MISSED_HINT = (
-    "nodes sample writes until they learn of a watch, and always before release 0.16.0; "
+    "nodes sample writes until they learn of a watch; "
     "start a new watch with --initial to read all keys again"
 )
 _OUTDATED_HINT = "use the `now` field of -o jsonl instead of `op` to mirror keys"

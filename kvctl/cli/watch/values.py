@@ -8,7 +8,6 @@ from itertools import takewhile
 
 from kvctl.cli.watch.order import written_dot
 from kvctl.client import Client, GetResult
-from kvctl.client.observing import needs_ordinary_read
 from kvctl.client.read_window import WINDOW_BYTES
 from kvctl.client.results import stored_object
 from kvctl_node.errors import StoreError
@@ -49,14 +48,12 @@ def _read_group(client: Client, keys: Sequence[str]) -> list[Outcome]:
             except StoreError as error:  # The key may exceed a limit that has since been lowered.
                 outcomes[key] = error
         for key, read in reads.items():
-            read.wait()
-            final = batch.get(key) if needs_ordinary_read(read) else read
             try:
-                outcomes[key] = final.result()
+                outcomes[key] = read.result()
             except StoreError as error:
                 outcomes[key] = error
-            if isinstance(final.reply, GetDone):
-                held_bytes += len(final.reply.content)
+            if isinstance(read.reply, GetDone):
+                held_bytes += len(read.reply.content)
             if held_bytes >= HELD_BYTES_MAX:
                 raise _EnoughReadError
     return [outcomes[key] for key in takewhile(outcomes.__contains__, keys)]

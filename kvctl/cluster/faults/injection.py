@@ -18,7 +18,7 @@ The public methods of `Network` list hidden faults only in redacted form.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -43,7 +43,7 @@ from kvctl.cluster.monitoring.admin_client import (
 )
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.elsewhere import nodes_elsewhere
-from kvctl.cluster.processes.version_skew import describe_releases, releases_before
+from kvctl.cluster.processes.version_skew import reject_other_releases
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
@@ -88,7 +88,8 @@ class Network:
 
     Changes hold the fault lock instead of the cluster lock, so `partition` and `heal` work while
     another command is waiting for nodes to join or to reach each other. No node needs to be
-    running. Methods raise `ClusterNotFoundError` if the cluster does not exist.
+    running. Methods raise `ClusterNotFoundError` if the cluster does not exist, and changes raise
+    `ClusterUnreachableError` while a node runs another release.
     """
 
     def __init__(self, directory: ClusterDirectory, caller: Caller = Caller()) -> None:  # noqa: B008
@@ -265,7 +266,9 @@ class Network:
     def _lock(self) -> Iterator[ClusterConfig]:
         self._directory.load()  # fail first, so that a missing cluster gets no lock file
         with self._caller.lock(self._directory.faults_lock_path):
-            yield self._directory.load()
+            config = self._directory.load()
+            reject_other_releases(locate_processes(self._directory, self._run, config.names))
+            yield config
 
     @property
     def _run(self) -> ClusterRun:
@@ -297,15 +300,6 @@ class Network:
         numbers = [parse_fault_number(active.id) for active in others]
         number = 1 + max([self._run.faults_made, *numbers])
         fault = new_fault(options, f"f{number}", selector.kind, links, hosts)
-        affected = filter(fault.touches, config.names)
-        if fault.hidden:
-            self._require_release("0.20.0", affected, "a hidden fault")
-        elif hosts:
-            self._require_release("0.6.0", affected, f"a {fault.kind} fault")
-        elif fault.has_shared_count:
-            self._require_release("0.6.0", affected, "a fault with --first on a client link")
-        elif fault.touches(CLIENT):
-            self._require_release("0.5.0", affected, "a fault on a client link")
         if fault.has_shared_count:
             self._counts.start(fault, others)
         self._registry.update(
@@ -313,15 +307,6 @@ class Network:
             lambda run: replace(run, faults={**run.faults, fault.id: selector}, faults_made=number),
         )
         return fault
-
-    def _require_release(self, version: str, names: Iterable[str], what: str) -> None:
-        """Raise `InvalidRequestError` if a node's release is too old for a kind of fault."""
-        processes = locate_processes(self._directory, self._run, list(names))
-        if others := releases_before(version, processes):
-            raise InvalidRequestError(
-                f"cannot inject {what}: {describe_releases(others)}",
-                hint="run `kvctl restart --all` to upgrade the nodes",
-            )
 
     def _distribute(self, config: ClusterConfig, fault: LinkFault) -> Injected:
         """Send a fault to the nodes that it affects."""

@@ -37,7 +37,6 @@ from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.cluster.processes.orphans import stop_displaced
 from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
-from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.state.durability import upgrade_durability
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.operator_events import OperatorAction
@@ -83,12 +82,12 @@ def start_nodes(
     With `reports_blocked`, this warns of the nodes that a force-removal keeps from serving.
 
     Raises `ContradictionError` for a paused node, which needs `resume`, and
-    `ClusterUnreachableError` if a running node uses an incompatible protocol. Also raises
+    `ClusterUnreachableError` if a running node belongs to another release. Also raises
     `PortTakenError`, `NodeStartError` or `WaitTimeoutError`.
     """
     names = state.select_nodes(selectors)
     stop_displaced(state, names)
-    reject_incompatible_nodes(state.processes())
+    state.reject_other_releases()
     started: list[str] = []
     began_ms = time.time_ns() // 1_000_000
     while True:
@@ -198,9 +197,7 @@ def restart_nodes(
 ) -> tuple[str, ...]:
     """Stop nodes gracefully, start them again, and return their names."""
     names = state.select_nodes(selectors)
-    reject_incompatible_nodes(
-        state.processes(name for name in state.config.names if name not in names)
-    )
+    state.reject_other_releases(stopping=names)
     check_permissions(state, names)
     check_disk_space(state.directory, names)
     stop_nodes(state, names)
@@ -244,9 +241,7 @@ def wipe_nodes(
     Dead nodes are restarted because wiping replaces a disk that is too corrupt to start from.
     """
     names = state.select_nodes(selectors)
-    reject_incompatible_nodes(
-        state.processes(other for other in state.config.names if other not in names)
-    )
+    state.reject_other_releases(stopping=names)
     running = state.processes(names)
     to_restart = [
         name for name in names if name in running or state.run.node(name).wanted == RUNNING

@@ -59,6 +59,7 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
 
     The current nodes become the founding members. `quorum` supplies the R, W and mode to restore.
     """
+    state.reject_other_releases()
     _stop_membership_changes(state)
     with GatewayFaults(state.directory).discarding_requests():
         _release_directories(state)
@@ -81,6 +82,7 @@ def restore_config(state: LockedState, saved: ClusterConfig) -> None:
 
     `saved` may describe a deleted cluster, so the current ID and ports are kept.
     """
+    state.reject_other_releases()
     _stop_membership_changes(state)
     current = state.config
     added = [name for name in current.names if name not in saved.names]

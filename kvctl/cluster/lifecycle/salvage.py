@@ -33,6 +33,7 @@ def salvage_nodes(
 ) -> StorageDocument:
     """Give each node a new store with its readable records, and start it. Raises `StoreError`."""
     names = state.select_nodes(selectors)
+    state.reject_other_releases()
     check_permissions(state, names)
     rows = tuple(_salvage(state, name, timeout_s) for name in names)
     return StorageDocument(nodes=rows, silent=())

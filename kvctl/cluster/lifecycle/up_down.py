@@ -23,7 +23,6 @@ from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.processes.elsewhere import reject_elsewhere, reject_unreadable_locks
 from kvctl.cluster.processes.orphans import nodes_started_in, stop_leftover_processes, stop_orphans
-from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.create import create_cluster, open_existing, start_all
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
@@ -48,7 +47,6 @@ from kvctl.processes.discovery import (
 from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.schemas.cluster import DownDocument
 from kvctl.text.plural import pluralize
-from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.permissions import is_missing
@@ -63,6 +61,7 @@ def bring_up(
     started_s = time.monotonic()
     requested_transport()  # Reject a bad value before anything is created.
     with _open_or_create(directory, options, caller) as (state, is_new, announcements):
+        state.reject_other_releases()
         if options.foreground:
             create_marker(directory)
         resumed = nodes.resume_nodes(state, ())
@@ -87,11 +86,6 @@ def bring_up(
         port_messages: tuple[str, ...] = ()
         if port_conflict and not is_new:
             port_messages = (f"{port_conflict}; assigned new ports to all nodes",)
-        outdated = other_releases(state.processes())
-        version_warning = (
-            f"{describe_releases(outdated)}; run `kvctl restart --all "
-            f"--rolling` to upgrade to {VERSION}"
-        )
         faults = Network(directory).persisted_faults()
         return UpReport(
             cluster=directory.name,
@@ -103,7 +97,6 @@ def bring_up(
                 *(overlap_warnings(state.config) if is_new else ()),
                 *write_rejection_warnings(snapshots, state.config.storage).values(),
                 *sidecar_errors,
-                *([version_warning] if outdated else []),
             ),
             faults=tuple(fault.id for fault in faults),
             in_force=faults,

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
+from kvctl.cluster.processes.version_skew import reject_other_releases
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths import ClusterDirectory, MadeAt, write_private_file
@@ -163,7 +163,7 @@ def with_origin(directory: ClusterDirectory, config: ClusterConfig) -> ClusterCo
     if config.made_at or not oldest_format:
         return config
     running = [node for node in find_nodes() if node.directory == directory.path]
-    reject_incompatible_nodes({node.name: node.identity for node in running})
+    reject_other_releases({node.name: node.identity for node in running})
     marks = []
     for home in oldest_format:
         with suppress(sqlite3.Error):  # The migration reports a corrupt database.

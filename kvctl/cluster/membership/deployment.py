@@ -69,6 +69,9 @@ class Deployment(ABC):
     def sleep(self, seconds: float) -> None:
         """Block until `monotonic` has advanced by `seconds`."""
 
+    def reject_other_releases(self) -> None:  # noqa: B027 - only processes can differ in release
+        """Raise `ClusterUnreachableError` if a node runs another kvctl release."""
+
     def timeout_clause(self) -> str:
         """Return what to add to the message of a rebalance that has timed out, or ""."""
         return ""

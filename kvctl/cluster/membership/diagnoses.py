@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 
 from kvctl.cluster.membership.blocking import open_removals, release_nodes, stuck_nodes
@@ -35,10 +35,8 @@ _Fix = tuple[str, Callable[[], None] | None]
 """The description of a fix, and the function that applies it unless the user has to."""
 
 
-def membership_diagnoses(
-    cluster: LockedDeployment, responses: Responses, outdated: Collection[str] = ()
-) -> Iterator[Diagnosis]:
-    """Report the problems that the responses show. The `outdated` nodes run another release."""
+def membership_diagnoses(cluster: LockedDeployment, responses: Responses) -> Iterator[Diagnosis]:
+    """Report the problems that the responses show."""
     for name, removal in cluster.removals.items():
         if removal.is_overruled:
             yield Diagnosis(
@@ -49,7 +47,7 @@ def membership_diagnoses(
                 partial(cluster.save_overruled_disks, [name]),
             )
     if split := describe_split({**responses, **stopped_winners(cluster, responses)}):
-        fix = _split_fix(cluster, responses, outdated)
+        fix = _split_fix(cluster, responses)
         yield Diagnosis("split_cluster", cluster.config.name, split, *fix)
         return  # Any other finding would hold for only one of the sides.
     if is_change_stalled(responses):
@@ -67,7 +65,7 @@ def membership_diagnoses(
     if (newest := newest_response(responses)) and not newest.pending:
         for name in sorted(set(newest.lost) - {diagnosis.subject for diagnosis in blocked}):
             message = f"{name} is marked as lost, and counts toward no quorum"
-            fix = _lost_member_fix(cluster, name, responses, outdated)
+            fix = _lost_member_fix(cluster, name, responses)
             yield Diagnosis("lost_member", name, message, *fix)
 
 
@@ -89,10 +87,8 @@ def _blocked_diagnoses(cluster: LockedDeployment, responses: Responses) -> Itera
         yield Diagnosis("blocked_node", name, describe_block(name), *fix)
 
 
-def _split_fix(cluster: LockedDeployment, responses: Responses, outdated: Collection[str]) -> _Fix:
+def _split_fix(cluster: LockedDeployment, responses: Responses) -> _Fix:
     tool = f"kvctl -c {cluster.config.name}"
-    if outdated:
-        return f"run `{tool} restart --all` to upgrade the nodes and end the split", None
     if winner := tie_winner(responses):
         return f"switch all nodes to the topology on {winner}", partial(_reunite, cluster)
     if not responses.keys() >= set(cluster.config.names):
@@ -135,9 +131,7 @@ def _stalled_change_diagnosis(cluster: LockedDeployment, responses: Responses) -
     )
 
 
-def _lost_member_fix(
-    cluster: LockedDeployment, name: str, responses: Responses, outdated: Collection[str]
-) -> _Fix:
+def _lost_member_fix(cluster: LockedDeployment, name: str, responses: Responses) -> _Fix:
     """Return the fix for a lost member. One that runs is waiting for the vote that readmits it."""
     tool = f"kvctl -c {cluster.config.name}"
     if name not in responses:
@@ -145,9 +139,6 @@ def _lost_member_fix(
         return lost_member_hint(name, [node for node in lost if node not in responses], tool), None
     if silent := [other for other in cluster.config.names if other not in responses]:
         return f"start or resume {', '.join(silent)}, so that the nodes can readmit {name}", None
-    if outdated:  # Before release 0.13.0, a voter may never propose the readmission.
-        command = f"{tool} restart {' '.join(outdated)}"
-        return f"run `{command}` to upgrade, so that the nodes can readmit {name}", None
     if not admission_coordinator(responses):
         return f"run `{tool} heal`, so that the nodes can readmit {name}", None
     fix = f"readmit {name} without a vote, because too few nodes have their original disks"

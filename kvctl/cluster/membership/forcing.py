@@ -54,36 +54,26 @@ def force_topology(
     epochs = (response.epoch for response in responses.values())
     above = max(1, request.above, run.forced_epoch, *epochs)
     request = replace(request, force_from=base.epoch, above=above)
-    first, *others = _recipients(responses, base, above)
+    first, *others = _recipients(responses, base)
     registry.record_cluster(replace(run, forced_epoch=forced_epoch(above)))
     try:
         response = nodes.query({first: request}, LOST).get(first)
     except (InvalidRequestError, UnavailableError):
         registry.record_cluster(run)  # Otherwise, retries would use up the 32-bit ring epochs.
         raise
-    if response is not None and response.epoch == base.epoch:  # 0.2.0 ignores an admission.
-        registry.record_cluster(run)
-        return False
     nodes.query(dict.fromkeys(others, request), LOST, may_refuse=True)
     return response is not None
 
 
-def _recipients(
-    responses: Mapping[str, ChangesAnswer], base: ChangesAnswer, above: int
-) -> list[str]:
+def _recipients(responses: Mapping[str, ChangesAnswer], base: ChangesAnswer) -> list[str]:
     """Return nodes that all derive the same forced topology from `base`."""
     if not base.epoch:  # Each node has derived a topology from the configuration at its start.
         return [name for name, response in responses.items() if response is base]
-    informed = [
+    return [
         name
         for name, response in responses.items()
         if response.epoch == base.epoch and not have_diverged(response, base)
     ]
-    # Releases before 0.13.0, which report no hash, ignore `above`.
-    upgraded = [name for name in informed if responses[name].hash]
-    if not upgraded or above == base.epoch:
-        return list(dict.fromkeys(upgraded + informed))
-    return upgraded
 
 
 def record_split(registry: RunRecorder) -> None:

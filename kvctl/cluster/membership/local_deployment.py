@@ -77,6 +77,9 @@ class LocalDeployment(Deployment):
         with lock_cluster(self._directory, self._caller) as state:
             yield LockedLocalDeployment(state)
 
+    def reject_other_releases(self) -> None:
+        LockedState(self._directory, self.config).reject_other_releases()
+
     def timeout_clause(self) -> str:
         return timeout_clause(self._directory)
 

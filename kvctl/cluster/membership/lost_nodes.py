@@ -71,7 +71,7 @@ def declare_lost(
                 continue
             unmarked = tuple(name for name in names if name in active_members(newest))
             intact = intact_members(responses)
-            is_outranked = _check_for_split(cluster, stored, responses, newest)
+            is_outranked = _check_for_split(cluster, stored, newest)
             must_outrank = (
                 is_outranked and (by_force or not unmarked) and is_settled(newest, responses)
             )
@@ -160,21 +160,10 @@ def require_responses(
 
 
 def _check_for_split(
-    cluster: LockedDeployment,
-    stored: Collection[ChangesAnswer],
-    responses: Responses,
-    newest: ChangesAnswer,
+    cluster: LockedDeployment, stored: Collection[ChangesAnswer], newest: ChangesAnswer
 ) -> bool:
-    """Record any split from the `stored` topologies. Return True if one of them outranks `newest`.
-
-    Raises `ContradictionError` if the remaining nodes are too old to force a later one.
-    """
+    """Record any split from the `stored` topologies. Return True if one outranks `newest`."""
     is_outranked = any(outranks(view.epoch, newest.epoch) for view in stored)
-    if is_outranked and not any(response.hash for response in responses.values()):
-        raise ContradictionError(
-            "cannot overrule an earlier force-removal: the remaining nodes run an older release",
-            hint=f"run `kvctl restart {' '.join(responses)}` to upgrade them, then try again",
-        )
     if is_outranked or any(have_diverged(view, newest) for view in stored):
         record_split(cluster)
     return is_outranked

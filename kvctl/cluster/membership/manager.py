@@ -130,6 +130,7 @@ class Members:
         `version` is the version of a plan that the user reviewed. Raises the same errors as
         `propose.begin_change`, and `NameTakenError` if another change took a joining node's name.
         """
+        self._cluster.reject_other_releases()
         if wanted.lost and self._cluster.removals:
             with self._cluster.lock() as cluster:
                 if overrule(cluster, wanted, version, timeout_s=timeout_s):
@@ -211,6 +212,7 @@ class Members:
 
     def resume(self) -> None:
         """Finalize a change whose command was killed, or start a background process to do so."""
+        self._cluster.reject_other_releases()
         with self._cluster.lock() as cluster:
             resume_change(cluster)
 
@@ -284,6 +286,7 @@ class Members:
         Steps that have completed are undone by streaming their data back. Raises the same errors
         as `cancel.roll_back`, and those of `begin` if completed steps cannot be undone yet.
         """
+        self._cluster.reject_other_releases()
         admit_new_disks(self._cluster)
         with self._cluster.admin() as nodes:
             roll_back(self._cluster, nodes, timeout_s=timeout_s)

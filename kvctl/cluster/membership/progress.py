@@ -156,7 +156,7 @@ def _streaming_progress(
 
 
 def _estimate_status(response: ChangesAnswer, keys_per_range: float) -> StreamingStatus:
-    """Estimate the progress of a node that does not report it, as before release 0.8.0."""
+    """Estimate the progress from a response without `streaming`, as in an old recording."""
     total = round(response.gained * keys_per_range)
     done = max(0, total - max(0, round(response.gaining * keys_per_range - response.arrived)))
     has_rate = done > total * ETA_PROGRESS_MIN and response.since_ms

@@ -96,10 +96,7 @@ def unblock_startup(
 
 
 def announce_configured(nodes: AdminClient, recipients: Sequence[str]) -> None:
-    """Tell nodes which nodes still exist, because one with a stale disk may wait for all of them.
-
-    Releases before 0.7.0 reject the command, and need a restart instead.
-    """
+    """Tell nodes which nodes still exist, because one with a stale disk may wait for them all."""
     request = ConfiguredRequest(nodes.names)
     if requests := {name: request for name in recipients if name in request.names}:
         nodes.query(requests, CONFIGURED, may_refuse=True)

@@ -17,14 +17,13 @@ from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.admin_client import admin_request, rejection_error
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
-from kvctl.engine.capabilities import UnsupportedError
-from kvctl.engine.key_copies import OLD_RELEASE, KeyCopies, Reading
+from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl.paths import ClusterDirectory
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, UnavailableError
 from kvctl_node.protocol.admin_messages import AdminCommand
-from kvctl_node.protocol.client_messages import AdminDone, Failed, FailureCause
+from kvctl_node.protocol.client_messages import AdminDone, Failed
 from kvctl_node.protocol.inspect_messages import (
     INSPECT_KEY,
     INSPECT_RECORDS,
@@ -44,7 +43,7 @@ _WITHOUT_PROCESS = ("dead", "stopped")
 
 
 class _Responses(NamedTuple, Generic[Answer]):
-    """The outcome of one command. A node that is in neither mapping runs an older release."""
+    """The outcome of one command."""
 
     answers: dict[str, Answer]
     silent: dict[str, str]
@@ -64,19 +63,17 @@ class Inspector:
         return OfflineNodes(self._directory)
 
     def copies(self, config: ClusterConfig, key: bytes, timeout_s: float) -> KeyCopies:
-        """Return each node's copy of a key. Raises `UnsupportedError` if all nodes are too old."""
+        """Return each node's copy of a key."""
         check_key(key, config.limits.key_bytes_max)
         with self._connect(config) as connections:
             answers, silent = self._query(
                 connections, config, config.names, INSPECT_KEY, CopyRequest(key), timeout_s
             )
-        if not answers and not silent:
-            raise _old_release_error("the cluster")
-        readings = dict.fromkeys(config.names, OLD_RELEASE)
-        for node, answer in answers.items():
-            readings[node] = Reading("up", answer)
-        for node, state in silent.items():
-            if state in _WITHOUT_PROCESS:
+        readings = {}
+        for node in config.names:
+            if node in answers:
+                readings[node] = Reading("up", answers[node])
+            elif (state := silent[node]) in _WITHOUT_PROCESS:
                 readings[node] = self._offline.reading(config, node, state, key)
             else:
                 readings[node] = Reading(state, problem=f"it is {state}")
@@ -88,7 +85,7 @@ class Inspector:
         """Yield a node's records in pages. If it exits meanwhile, the rest come from its files.
 
         Raises `UnavailableError` if the node does not answer or its files are unreadable, or after
-        the last page if records were skipped. Raises `UnsupportedError` if the node is too old.
+        the last page if records were skipped.
         """
         unreadable: set[int] = set()
         problems: set[str] = set()
@@ -123,9 +120,7 @@ class Inspector:
                 if page.next is None:
                     return
                 request = RecordsRequest(prefix, page.next)
-        if (state := silent.get(node)) is None:
-            raise _old_release_error(node)
-        if state not in _WITHOUT_PROCESS:
+        if (state := silent[node]) not in _WITHOUT_PROCESS:
             remedy = f"resume {node}" if state == "paused" else "status"
             raise UnavailableError(
                 f"no answer from {node}: it is {state}", hint=f"run `kvctl {remedy}`, and try again"
@@ -170,7 +165,7 @@ class Inspector:
         for node, reply in replies.items():
             if isinstance(reply, AdminDone):
                 answers[node] = command.read_answer(reply.result)
-            elif isinstance(reply, Failed) and reply.cause != FailureCause.UNKNOWN_COMMAND:
+            elif isinstance(reply, Failed):
                 raise rejection_error(node, reply)
         return _Responses(answers, {node: states[node] for node in nodes if replies[node] is None})
 
@@ -180,10 +175,3 @@ def _running_hint(config: ClusterConfig, node: str) -> str:
     if config.quorum.n == 1:
         return f"no other replica has these records; run `kvctl salvage {node}` to accept the loss"
     return f"run `kvctl wait converged` while {node} rebuilds them from the other replicas"
-
-
-def _old_release_error(subject: str) -> UnsupportedError:
-    return UnsupportedError(
-        f"{subject} runs a release before 0.13.0, which cannot report its records",
-        hint="run `kvctl restart --all` to upgrade",
-    )

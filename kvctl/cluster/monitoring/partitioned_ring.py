@@ -25,7 +25,7 @@ class PartitionedRing:
     partition_map: PartitionMap
     is_live: bool = True
     change: ClusterMap | None = None
-    """The topology, if the reporting node is in a membership change and runs 0.12.0 or later."""
+    """The topology, if the reporting node is in a membership change."""
 
     @classmethod
     def from_description(cls, config: ClusterConfig, reply: Description) -> PartitionedRing:

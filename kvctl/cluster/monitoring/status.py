@@ -129,7 +129,7 @@ def run_health_check(
         notes += [_blocked_note(directory, config, snapshot, running) or _lost_note(name, views)]
         notes += [streaming.get(name, "") if snapshot else ""]
         if name in outdated:
-            notes.append(_OTHER_VERSION.format(outdated[name].version))
+            notes.append(_OTHER_VERSION.format(outdated[name]))
         return build_node_status(
             spec,
             health,

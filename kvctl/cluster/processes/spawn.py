@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
+from kvctl.cluster.processes.version_skew import RELEASE_ARGUMENTS
 from kvctl.cluster.state.process_registry import NodeRun
 from kvctl.errors import NodeStartError
 from kvctl.gateway.gateway_types import GATEWAYS
@@ -144,7 +144,7 @@ def _prepare_node(
         *("--name", name),
         *("--nonce", nonce),
         *("--cluster-id", cluster_id),
-        *CURRENT_RELEASE.arguments,
+        *RELEASE_ARGUMENTS,
         *("--known-generation", str(node_run.generation)),
         *("--known-actor-epoch", str(node_run.actor_epoch)),
     ]

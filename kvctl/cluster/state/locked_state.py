@@ -7,7 +7,7 @@ therefore reflects what it had done so far.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Any
@@ -18,6 +18,7 @@ from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapsho
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.elsewhere import reject_elsewhere
 from kvctl.cluster.processes.spawn import restart_background_processes, spawn_background
+from kvctl.cluster.processes.version_skew import reject_other_releases
 from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.engine.node_selectors import select_nodes
@@ -137,6 +138,14 @@ class LockedState:
         # An empty search leaves only the registered processes, and avoids a scan of the host.
         recorded = locate_processes(self.directory, self.run, self.config.names, search=list)
         reject_elsewhere(self.directory, recorded)
+
+    def reject_other_releases(self, *, stopping: Collection[str] = ()) -> None:
+        """Raise `ClusterUnreachableError` if a node runs another kvctl release.
+
+        The nodes that the caller is `stopping` do not count.
+        """
+        remaining = [name for name in self.config.names if name not in stopping]
+        reject_other_releases(self.processes(remaining))
 
     @cached_property
     def host_nodes(self) -> list[NodeProcess]:

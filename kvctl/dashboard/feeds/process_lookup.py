@@ -53,8 +53,7 @@ class ProcessLookup:
             should_run = run.node(node).wanted == RUNNING
             return ProcessInfo(ProcessStatus.DEAD if should_run else ProcessStatus.STOPPED)
         status = ProcessStatus.PAUSED if state is ProcessState.PAUSED else ProcessStatus.RUNNING
-        other = other_releases(found).get(node)
-        return ProcessInfo(status, "" if other is None else other.version)
+        return ProcessInfo(status, other_releases(found).get(node, ""))
 
     def _search(self) -> list[NodeProcess]:
         now_s = time.monotonic()

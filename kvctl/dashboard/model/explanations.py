@@ -186,7 +186,7 @@ def explain_versions(view: ClusterView) -> Explanation | None:
         (
             f"{describe_outdated_nodes(others)}, but this dashboard is version {VERSION}.",
             "After a kvctl upgrade, each node keeps running the old version until it is restarted.",
-            "Run `kvctl restart --all --rolling` to restart the nodes one at a time.",
+            "Run `kvctl restart --all`. Until then, faults, settings and members cannot change.",
         ),
         has_shell_advice=True,
     )

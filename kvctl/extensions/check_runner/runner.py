@@ -199,6 +199,7 @@ def _open_cluster(
 ) -> Iterator[Target]:
     with closing(open_engine(EngineOptions(cluster, home=home))) as engine:
         if isinstance(engine, BuiltinEngine):
+            engine.reject_other_releases()  # The run could not undo its faults.
             running = KvctlTarget(engine, linearizable=plan.linearizable)
             running.check_health()
             yield running

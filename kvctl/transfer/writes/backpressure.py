@@ -118,7 +118,7 @@ class Backpressure:
     def _wait_out_backlog(self, deadline_s: float, should_stop: Callable[[], bool]) -> bool:
         """Wait until no node has a backlog. Return False if the writes should not be repeated."""
         storage, nodes = self._config.storage, self._nodes
-        causes: dict[str, None] = {}  # A node of 0.13.0 reports a backlog only while it lasts.
+        causes: dict[str, None] = {}  # A node that restarts forgets its backlog.
         while not should_stop():
             nodes.poll()
             now_s = time.monotonic()

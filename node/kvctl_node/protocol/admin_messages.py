@@ -441,7 +441,7 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     tombstones: int = 0
     """Number of deleted keys in the `owned` ranges, which `keys` does not include."""
     since_ms: int = 0
-    """Time since the node learned this topology."""
+    """Time since the node learned this topology. Set only in recordings."""
     clean: bool = True
     """Whether the node holds no records that belong to other nodes."""
     in_doubt: bool = False
@@ -453,7 +453,7 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     lacking: tuple[int, ...] = ()
     """The token ranges counted in `gaining`."""
     arrived: int = 0
-    """Number of keys that the node holds so far in the `lacking` ranges."""
+    """Number of keys that the node holds so far in the `lacking` ranges. Set only in recordings."""
     capacities: dict[str, float] = {}
     """The capacity of each member. A change updates it in its final step."""
     voting: bool = False

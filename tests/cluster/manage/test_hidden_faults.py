@@ -10,15 +10,13 @@ import pytest
 from kvctl.analysis.timeline.interventions import Action, find_actions
 from kvctl.api import Cluster
 from kvctl.cluster.faults.fault_files import read_faults, write_faults
-from kvctl.cluster.processes.version_skew import CURRENT_RELEASE, Release
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.up_options import UpOptions
 from kvctl.processes.logs import read_events
 from kvctl.tcp_faults.gateway_files import read_plan
 from kvctl_node.config.node_layout import FAULTS_FILE
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.errors import StoreError
 from tests.cluster.fast_timing import fast_config
-from tests.cluster.manage.test_version_skew import restart_with
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -102,26 +100,12 @@ def test_a_fault_that_expires_is_revealed(cluster: Cluster) -> None:
     assert (injection.at_ms, injection.fault.skew_ms) == (fault.expires_ms - 200, 3_600_000)
 
 
-def test_the_gateways_receive_a_fault_that_every_release_understands(cluster: Cluster) -> None:
+def test_the_gateways_receive_a_hidden_fault_in_revealed_form(cluster: Cluster) -> None:
     fault = cluster.link("client<>*", delay="5ms", hidden=True).fault
     [planned] = read_plan(cluster.directory).faults
     assert (planned.id, planned.delay_ms) == (fault.id, 5)
     assert planned == planned.revealed()
     assert [listed.kind for listed in cluster.faults()] == ["hidden"]
-
-
-@pytest.mark.ci
-def test_nothing_is_injected_if_an_affected_node_runs_an_earlier_release(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    restart_with(Release("0.19.0", CURRENT_RELEASE.protocol), cluster, monkeypatch, "n2")
-    try:
-        with pytest.raises(InvalidRequestError, match=r"n2 still runs kvctl 0\.19\.0"):
-            cluster.partition("n1", hidden=True)
-        assert cluster.faults() == ()
-        assert cluster.partition("n1", "n3", hidden=True) == "f1"
-    finally:
-        cluster.restart("n2")
 
 
 @pytest.mark.ci

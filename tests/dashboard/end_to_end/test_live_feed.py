@@ -286,7 +286,7 @@ def test_feed_reports_hints_and_quorum_settings(cluster: Cluster) -> None:
 def test_feed_reports_nodes_that_run_another_version(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(version_skew, "CURRENT_RELEASE", version_skew.Release("99.0.0", "5"))
+    monkeypatch.setattr(version_skew, "VERSION", "99.0.0")
 
     async def scenario(watcher: Watcher) -> None:
         await watcher.until(

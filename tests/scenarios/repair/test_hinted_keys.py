@@ -3,7 +3,6 @@
 import pytest
 
 from kvctl.analysis.keys.hinted_keys import fetch_hinted_keys
-from kvctl_node.protocol.admin_messages import HINT_KEYS
 from kvctl_node.replication.handoff import hinted_handoff
 from tests.support.observed_cluster import ObservedCluster
 
@@ -37,9 +36,7 @@ def test_the_list_is_bounded_but_the_count_is_not(limit, value, monkeypatch):
     assert listed(cluster_with_hints("k1", "k2", "k3")) == ([b"k1", b"k2"], 3)
 
 
-def test_an_old_or_silent_holder_is_not_taken_for_an_empty_queue():
+def test_a_silent_holder_is_not_taken_for_an_empty_queue():
     cluster = cluster_with_hints("a")
-    del cluster.node("n1").admin._commands[HINT_KEYS.name]
-    old, silent = (fetch_hinted_keys(cluster.admin, name, "n2") for name in ("n1", "n3"))
-    assert old.head is None and "earlier release" in old.problem
+    silent = fetch_hinted_keys(cluster.admin, "n3", "n2")
     assert silent.head is None and "not responding" in silent.problem

@@ -96,7 +96,7 @@ def write_randomly(cluster, client, key, rng):
 
 
 def ignore_hints_on(names, monkeypatch):
-    """Make some replicas respond like those of release 0.10.0."""
+    """Make some replicas ignore stop hints and send short pages, which the protocol allows."""
 
     def read_range(ring, replica, scan):
         if ring.name in names:

@@ -220,7 +220,7 @@ def test_second_round_pauses_digest_reads_for_several_pages(delay_s):
 
 
 def ignore_digests_on(names, monkeypatch):
-    """Make some replicas respond like those of release 0.14.0."""
+    """Make some replicas send records instead of hashes, which the protocol allows."""
 
     def read_range(ring, replica, request):
         if ring.name in names:

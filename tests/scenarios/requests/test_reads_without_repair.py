@@ -9,9 +9,7 @@ from kvctl.client.observing import observe_key
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl_node.config import RepairConfig
-from kvctl_node.coordinator.validation import RequestValidator
-from kvctl_node.errors import FailureKind, InvalidRequestError
-from kvctl_node.protocol.client_messages import ClientGet, Failed, RepairMode
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.peer_messages import ReplicaPut
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.scenarios.repair.helpers import drop_tap, non_replica_for, replicas_agree
@@ -43,19 +41,6 @@ def cluster() -> StaleCluster:
     return StaleCluster()
 
 
-def reject_as_old_node(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
-    """Make the named nodes reject `RepairMode.NONE` as release 0.11.0 does."""
-    validate = RequestValidator.validate
-
-    def validate_as_old(self, request, now):
-        is_old = self._here.name in names
-        if is_old and isinstance(request, ClientGet) and request.repair == RepairMode.NONE:
-            return Failed(request.id, FailureKind.INVALID, "unknown read repair mode 2")
-        return validate(self, request, now)
-
-    monkeypatch.setattr(RequestValidator, "validate", validate_as_old)
-
-
 @pytest.mark.parametrize("role", ["current", "stale", "forwarder"])
 def test_read_without_repair_merges_all_records_and_changes_none(cluster, role):
     before, via = primary_records(cluster, "k"), getattr(cluster, role)
@@ -77,18 +62,6 @@ def test_pipelined_reads_without_repair_change_nothing(cluster):
 def test_conflict_scan_leaves_a_stale_replica_stale(cluster):
     [conflict] = cluster.client.scan(conflicts_only=True)
     assert len(conflict.siblings) == 2 and not cluster.is_repaired()
-
-
-@pytest.mark.parametrize("old", ["forwarder", "coordinator"])
-def test_old_node_fails_the_option_but_not_an_observer(cluster, monkeypatch, old):
-    names = [cluster.forwarder] if old == "forwarder" else list(primary_records(cluster, "k"))
-    reject_as_old_node(monkeypatch, *names)
-    with pytest.raises(InvalidRequestError, match=r"0\.11\.0") as raised:
-        cluster.client.get("k", repair="none", via=cluster.forwarder)
-    assert "kvctl restart" in raised.value.hint and not cluster.is_repaired()
-    assert len(observe_key(cluster.client, "k", via=cluster.forwarder).siblings) == 2
-    [conflict] = cluster.client.scan(conflicts_only=True, via=cluster.forwarder)
-    assert len(conflict.siblings) == 2
 
 
 def test_observer_reports_a_request_that_is_invalid_for_another_reason(cluster):

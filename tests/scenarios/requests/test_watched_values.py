@@ -11,7 +11,7 @@ from kvctl.cli.watch.lines import Change, show_change
 from kvctl.cli.watch.values import lacks_write, read_values
 from kvctl.terminal.output import Output, OutputFormat
 from tests.scenarios.requests.test_key_events import key_events
-from tests.scenarios.requests.test_reads_without_repair import StaleCluster, reject_as_old_node
+from tests.scenarios.requests.test_reads_without_repair import StaleCluster
 
 
 @pytest.fixture
@@ -35,12 +35,6 @@ def test_batched_reads_leave_a_stale_replica_stale(cluster):
     [reads] = read_values(cluster.client, ["k", *map(str, range(100))])
     assert set(reads[0].values) == {b"a", b"b"}
     assert not cluster.is_repaired()
-
-
-def test_old_nodes_get_ordinary_reads(cluster, monkeypatch):
-    reject_as_old_node(monkeypatch, "n1", "n2", "n3", "n4")
-    [[read]] = read_values(cluster.client, ["k"])
-    assert read.found
 
 
 def test_a_read_lacks_only_later_writes_even_across_actor_epochs(cluster):

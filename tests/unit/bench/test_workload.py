@@ -108,7 +108,6 @@ def test_increments_are_verified(
         total = total_after(increments[request.key])
         return PutDone(request.id, b"", 1, node.name, (node.name,), result=b"%d" % total)
 
-    cluster.store.accepts_data_types = True
     cluster.script(respond)
     workload = preloaded_workload(cluster, workload="incr")
     measured = workload.run()

@@ -94,7 +94,6 @@ class SharedStore:
         self.ring = first_ring([RingNode(name) for name in NAMES], partitions=PARTITIONS, n=3)
         self.endpoints: dict[str, str] = {}
         self.dcs: dict[str, str] = {}
-        self.accepts_expiry = self.accepts_data_types = True
 
     def respond(self, node: str, request: ClientRequest) -> ClientReply:
         """Return the response of a healthy cluster."""
@@ -110,13 +109,7 @@ class SharedStore:
             return self.page(request)
         if isinstance(request, ClientDescribe):
             ring, quorum = self.ring.to_document(), (3, 2, 2, "sloppy")
-            members = (
-                dict(self.endpoints),
-                self.dcs,
-                self.accepts_expiry,
-                (),
-                self.accepts_data_types,
-            )
+            members = dict(self.endpoints), self.dcs
             return Description(request.id, CLUSTER_ID, "test", ring, quorum, *members)
         if isinstance(request, ClientStatus):
             return StatusDone(request.id, NodeSnapshot(name=node))

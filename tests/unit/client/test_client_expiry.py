@@ -10,7 +10,7 @@ import pytest
 from kvctl.client.results import GetResult
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object, put_version
-from kvctl_node.errors import FailureKind, InvalidRequestError, UnavailableError
+from kvctl_node.errors import FailureKind, InvalidRequestError
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed
 from tests.unit.client.scripted_node import Hangup, ScriptedCluster, ScriptedNode
 
@@ -28,13 +28,6 @@ DAY_MS = 86_400_000
 def test_an_invalid_expiry_is_not_sent(cluster: ScriptedCluster, options: dict[str, Any]) -> None:
     with pytest.raises(InvalidRequestError):
         cluster.client().put("k", "v", **options)
-    assert not cluster.received(ClientPut)
-
-
-def test_an_expiring_put_is_not_sent_to_an_older_cluster(cluster: ScriptedCluster) -> None:
-    cluster.store.accepts_expiry = False
-    with pytest.raises(UnavailableError, match="expiry is not enabled"):
-        cluster.client().put("k", "v", ttl_s=1)
     assert not cluster.received(ClientPut)
 
 

@@ -53,19 +53,6 @@ def test_a_partial_scan_stays_with_the_survivors_if_the_other_nodes_are_down() -
     assert (keys, gaps.ranges, gaps.coordinator) == ([b"minority"], {1, 2, 3}, "n1")
 
 
-def test_nodes_without_partial_scans_are_read_with_r_1() -> None:
-    def read_page(query: PageQuery) -> Page:
-        if query.r != 1:
-            raise UnavailableError("no quorum")
-        return Page([(b"key", b"")], None)
-
-    keys, gaps = scan(read_page)
-    assert keys == [b"key"]
-    assert (
-        str(gaps) == f"no read quorum for up to {CONFIG.partitions} of {CONFIG.partitions} ranges"
-    )
-
-
 def test_an_overloaded_node_fails_a_partial_scan_instead_of_lowering_its_quorum() -> None:
     def read_page(query: PageQuery) -> Page:
         if query.r == 1:

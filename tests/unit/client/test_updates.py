@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 import kvctl
 from kvctl_node.errors import FailureKind
@@ -61,28 +60,6 @@ def test_an_ordered_batch_waits_until_a_forwarded_update_has_expired(cluster) ->
         remove = batch.set_remove("k", "a", via="n2")
     assert isinstance(add.error, kvctl.IndeterminateError) and remove.error is None
     assert cluster.nodes["n2"].requests[0].started_ms >= n1.requests[-1].deadline_ms - 2
-
-
-@every_update
-def test_an_update_is_not_sent_to_an_earlier_release(cluster, update) -> None:
-    cluster.store.accepts_data_types = False
-    with pytest.raises(kvctl.UnavailableError, match=r"0\.5\.0"):
-        update(cluster.client())
-    assert not cluster.received(ClientPut)
-
-
-def test_a_typed_backup_is_not_sent_to_an_earlier_release(cluster) -> None:
-    cluster.store.accepts_data_types = False
-    client = cluster.client()
-    context = client.get("k").context
-    plain = kvctl.BackupObject({"n1": 1}, (("n1", 1, b"5"),), types=(0,))
-    with client.batch() as batch:
-        with pytest.raises(kvctl.UnavailableError):
-            batch.restore("k", replace(plain, types=(1,)), context=context)
-        with pytest.raises(kvctl.UnavailableError):
-            batch.restore_value("k", ["a"], context=context)
-        batch.restore("k", plain, context=context)
-    assert len(cluster.received(ClientPut)) == 1
 
 
 @pytest.mark.parametrize(

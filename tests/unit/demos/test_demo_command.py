@@ -74,6 +74,7 @@ def test_destructive_or_mismatched_scenario_rejects_an_existing_cluster(
     monkeypatch.setattr(
         "kvctl.demos.cluster_fixture.open_cluster", lambda name: (Directory, config)
     )
+    monkeypatch.setattr("kvctl.cluster.engine.BuiltinEngine.reject_other_releases", lambda _: None)
     compatible = parse_scenario(text.format("keys=['k']", 3, "sloppy"), source="s")
     fixture = existing_fixture(compatible, "mine")
     assert fixture.needs_cleanup

@@ -10,7 +10,12 @@ from msgspec.structs import replace
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault, require_supported
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
-from kvctl.errors import ClusterNotFoundError, NodeStartError, WaitTimeoutError
+from kvctl.errors import (
+    ClusterNotFoundError,
+    ClusterUnreachableError,
+    NodeStartError,
+    WaitTimeoutError,
+)
 from kvctl.extensions.cassandra.local.cluster_directory import (
     HOST,
     LocalCluster,
@@ -30,7 +35,8 @@ from kvctl.extensions.cassandra.local.processes import (
 from kvctl.extensions.cassandra.local.proxy import NetworkPlan, ProxyStatus
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, kill_processes, process_state
 from kvctl.processes.polling import poll
-from kvctl.processes.ports import check_port, is_free
+from kvctl.processes.ports import check_port
+from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, LinkFault
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
@@ -60,10 +66,10 @@ class ProxiedNetwork:
     def connect_nodes(self, launch: Launch | None = None) -> None:
         """Add a proxy route for each node, and start the proxy if it is not running.
 
-        Raises `NodeStartError` on failure.
+        A proxy of another kvctl release is replaced. Raises `NodeStartError` on failure.
         """
         config = self._cluster.config
-        if self._has_older_proxy():
+        if self._runs_other_release():
             kill_processes(with_role(self._directory, PROXY))
         with self._edit() as plan:
             plan.listen_host = self._cluster.state.listen_host
@@ -80,34 +86,20 @@ class ProxiedNetwork:
 
     def relayed_nodes(self) -> list[str]:
         """Return the nodes whose CQL port the proxy listened on when it last reported."""
-        return self._status().relayed or []
+        return self._status().relayed
 
-    def _has_older_proxy(self) -> bool:
-        """Return whether an earlier release started the proxy, which then forwards no CQL."""
+    def _runs_other_release(self) -> bool:
+        """Return whether a proxy is running, and another kvctl release started it."""
         status = read_document(self._directory.proxy_status_path, ProxyStatus)
-        return status is not None and status.relayed is None
+        is_other = status is not None and status.version != VERSION
+        return is_other and bool(with_role(self._directory, PROXY))
 
-    def _reject_unproxied_nodes(self, fault: LinkFault) -> None:
-        """Raise `InvalidRequestError` if clients could reach one of the fault's nodes directly."""
-        cluster = self._cluster
-        if direct := [
-            spec.name
-            for spec in map(cluster.config.node, cluster.processes())
-            if fault.touches(spec.name)
-            and is_serving(cluster, spec.name)
-            and is_free(cluster.state.listen_host, spec.client_port)
-        ]:
-            raise InvalidRequestError(
-                "cannot inject a fault on a client link: an earlier release of kvctl started "
-                + ", ".join(direct),
-                hint="run `kvctl restart --all` to route CQL connections through the proxy",
-            )
-
-    def _reject_proxy_without_counts(self) -> None:
-        if with_role(self._directory, PROXY) and not self._status().counts_statements:
-            raise InvalidRequestError(
-                "cannot use --first: an earlier release of kvctl started the network proxy",
-                hint="run `kvctl down`, then `kvctl up`",
+    def _reject_other_release(self) -> None:
+        """Raise `ClusterUnreachableError` if the proxy might not understand a change of faults."""
+        if self._runs_other_release():
+            raise ClusterUnreachableError(
+                "the network proxy still runs another kvctl release; nothing was changed",
+                hint=f"run `kvctl restart --all` to switch to {VERSION}, then try again",
             )
 
     def inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
@@ -121,6 +113,7 @@ class ProxiedNetwork:
             "the Cassandra engine",
             hint="use --drop or --delay; client links also support --reset and --first",
         )
+        self._reject_other_release()
         with self._edit() as plan:
             if len(plan.faults) >= FAULTS_MAX:
                 raise InvalidRequestError(
@@ -129,10 +122,7 @@ class ProxiedNetwork:
                 )
             plan.faults_made += 1
             fault = new_fault(options, f"f{plan.faults_made}", selector.kind, links)
-            if fault.touches(CLIENT):
-                self._reject_unproxied_nodes(fault)
             if is_counted:
-                self._reject_proxy_without_counts()
                 self._counts.start(fault, plan.faults)
             plan.faults.append(fault)
             plan.selectors[fault.id] = selector
@@ -156,6 +146,7 @@ class ProxiedNetwork:
 
         Raises `InvalidRequestError` for an unknown ID.
         """
+        self._reject_other_release()
         with self._edit() as plan:
             active = self.faults()
             if fault_id and fault_id not in plan.selectors:

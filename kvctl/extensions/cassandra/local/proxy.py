@@ -34,6 +34,7 @@ from kvctl.extensions.cassandra.local.cluster_directory import (
     write_document,
 )
 from kvctl.extensions.cassandra.local.cql_relay import CqlRelay
+from kvctl_node import VERSION
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.runtime.faults.link_faults import Claim
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
@@ -79,10 +80,10 @@ class ProxyStatus(msgspec.Struct, kw_only=True):
     revision: int = 0
     hits: dict[str, int] = {}
     """The number of chunks that each fault has dropped or delayed."""
-    relayed: list[str] | None = None
-    """The nodes whose CQL port the proxy listens on. None if an earlier release started it."""
-    counts_statements: bool = False
-    """False if the proxy's release would ignore the limit of a fault with `first`."""
+    relayed: list[str] = []
+    """The nodes whose CQL port the proxy listens on."""
+    version: str = ""
+    """The kvctl version that the proxy runs."""
 
 
 class Proxy:
@@ -133,7 +134,7 @@ class Proxy:
             hits.update(relay.interceptors.faults.hits())
         relayed = [name for (name, _), relay in self._relays.items() if relay.is_listening]
         return ProxyStatus(
-            revision=self._plan.revision, hits=dict(hits), relayed=relayed, counts_statements=True
+            revision=self._plan.revision, hits=dict(hits), relayed=relayed, version=VERSION
         )
 
     def _is_cut(self, link: Link) -> bool:

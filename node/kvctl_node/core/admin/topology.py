@@ -96,13 +96,11 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 self.ring.map.partitions_of(self.ring.name)
             ),
             bytes=size_bytes,
-            since_ms=round(max(0.0, now.monotonic_s - consensus.learned_s) * 1000),
             clean=self.stray_cleanup.is_clean,
             in_doubt=consensus.topology_log.may_be_stale,
             removed=consensus.is_removed,
             may_stop=consensus.is_decommission_complete(),
             lacking=tuple(sorted(gaining)),
-            arrived=self.replica.merkle.count_live_keys(gaining),
             capacities={member.name: member.capacity for member in newest.members},
             voting=consensus.is_voting,
             shares=newest.shares,

@@ -25,16 +25,14 @@ Diagnose = Callable[..., list[Diagnosis]]
 def diagnose(tmp_path: Path) -> Diagnose:
     """Return a function that examines the cluster `shop`, whose nodes give scripted responses."""
 
-    def run(
-        down: str = "", wiped: str = "", nodes: int = 3, outdated: str = "", **fields: Any
-    ) -> list[Diagnosis]:
+    def run(down: str = "", wiped: str = "", nodes: int = 3, **fields: Any) -> list[Diagnosis]:
         state = locked_state(tmp_path, UpOptions(nodes=nodes))
         responses = {
             name: changes_response(name, **fields) for name in NAMES if name not in down.split()
         }
         for name in wiped.split():
             responses[name] = replace(responses[name], uuid=f"new-disk-of-{name}")
-        return list(membership_diagnoses(LockedLocalDeployment(state), responses, outdated.split()))
+        return list(membership_diagnoses(LockedLocalDeployment(state), responses))
 
     return run
 
@@ -61,22 +59,13 @@ def test_a_vote_is_bypassed_only_if_every_node_responds_and_too_few_can_vote(
     assert [(item.kind, item.subject, item.apply_fix is not None) for item in found] == expected
 
 
-@pytest.mark.parametrize(
-    "situation", [{"down": "n3"}, {"wiped": "n3"}, {"wiped": "n3", "outdated": "n3"}]
-)
+@pytest.mark.parametrize("situation", [{"down": "n3"}, {"wiped": "n3"}])
 def test_the_commands_for_a_lost_member_name_its_cluster(
     diagnose: Diagnose, situation: dict[str, str]
 ) -> None:
     """`doctor` examines every cluster, so a command without `-c` could change a different one."""
     [diagnosis] = diagnose(lost=("n3",), **situation)
     assert set(re.findall(r"`kvctl (\S+ ?[^\s`]*)", diagnosis.fix)) == {"-c shop"}
-
-
-def test_an_outdated_voter_is_restarted_so_that_it_readmits_a_lost_member(
-    diagnose: Diagnose,
-) -> None:
-    [diagnosis] = diagnose(lost=("n1",), wiped="n1", outdated="n3")
-    assert "`kvctl -c shop restart n3`" in diagnosis.fix
 
 
 def test_lost_members_are_removed_together(diagnose: Diagnose) -> None:

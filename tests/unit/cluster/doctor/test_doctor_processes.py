@@ -22,7 +22,7 @@ from kvctl.cluster.home import Home
 from kvctl.cluster.processes import orphans
 from kvctl.cluster.processes.orphans import stop_orphans
 from kvctl.cluster.processes.spawn import spawn_background
-from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
+from kvctl.cluster.processes.version_skew import RELEASE_ARGUMENTS
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
 from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
@@ -53,7 +53,7 @@ def spawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Spawn]:
         directory: ClusterDirectory, cluster_id: str = "", name: str = "n1", cwd: Path = tmp_path
     ) -> subprocess.Popen[bytes]:
         options = ["--directory", str(directory.path), "--name", name, "--nonce", "feed"]
-        options += CURRENT_RELEASE.arguments
+        options += RELEASE_ARGUMENTS
         process = subprocess.Popen(
             [sys.executable, "-S", "-m", "kvctl_node", *options, "--cluster-id", cluster_id],
             stdin=subprocess.PIPE,

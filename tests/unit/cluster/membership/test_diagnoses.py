@@ -143,8 +143,8 @@ def test_a_node_in_doubt_is_stranded_without_an_intact_quorum_or_all_voters(resp
     assert restore_votes.stranded_nodes(responses) == stranded
 
 
-def diagnose(cluster, outdated=""):
-    found = list(membership_diagnoses(cluster, cluster.responses, outdated.split()))
+def diagnose(cluster):
+    found = list(membership_diagnoses(cluster, cluster.responses))
     for item in found:
         assert item.subject == "shop" or item.subject in item.message
         assert item.message
@@ -153,25 +153,21 @@ def diagnose(cluster, outdated=""):
 
 
 @pytest.mark.parametrize(
-    ("responses", "outdated", "kind", "subjects", "commands"),
+    ("responses", "kind", "subjects", "commands"),
     [
-        (TIED, "n1", "split_cluster", "shop", ["restart --all"]),
-        (OLD_SPLIT, "", "split_cluster", "shop", ["heal", "restart --all"]),
-        (answers("n1", "n1") | answers("n2", "n2"), "", "split_cluster", "shop", ["up"]),
-        (wiped("n1 n2", "n1 n2", pending=True), "", "stalled_change", "shop", ["up"]),
-        (wiped("n3", **N3_LOST), "", "lost_member", "n3", ["heal"]),
-        (wiped("n3", **N3_LOST), "n1 n2", "lost_member", "n3", ["restart n1 n2"]),
-        (wiped("n3", "n3", **N3_LOST), "", "lost_member", "n3", []),
+        (OLD_SPLIT, "split_cluster", "shop", ["heal", "restart --all"]),
+        (answers("n1", "n1") | answers("n2", "n2"), "split_cluster", "shop", ["up"]),
+        (wiped("n1 n2", "n1 n2", pending=True), "stalled_change", "shop", ["up"]),
+        (wiped("n3", **N3_LOST), "lost_member", "n3", ["heal"]),
+        (wiped("n3", "n3", **N3_LOST), "lost_member", "n3", []),
         (
             answers("n1", **BOTH_LOST),
-            "",
             "lost_member",
             "n2 n3",
             ["node rm n2 n3 --lost", "start n2"],
         ),
         (
             wiped("n3", "n1", **BOTH_LOST),
-            "",
             "lost_member",
             "n2 n3",
             ["node rm n2 --lost", "start n2"],
@@ -179,9 +175,9 @@ def diagnose(cluster, outdated=""):
     ],
 )
 def test_a_problem_that_only_the_user_can_fix_names_the_commands(
-    responses, outdated, kind, subjects, commands
+    responses, kind, subjects, commands
 ):
-    found = diagnose(ScriptedCluster(responses), outdated)
+    found = diagnose(ScriptedCluster(responses))
     expected = [(kind, subject, None) for subject in subjects.split()]
     assert [(item.kind, item.subject, item.apply_fix) for item in found] == expected
     assert suggested(found[0].fix) == [f"kvctl -c shop {command}" for command in commands]

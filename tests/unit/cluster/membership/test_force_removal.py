@@ -19,12 +19,7 @@ from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGE, LOST, LostRequest, PlanAnswer
 from kvctl_node.topology.transitions import FORCED_EPOCH_GAP as GAP
-from tests.unit.cluster.membership.scripted_cluster import (
-    ScriptedCluster,
-    answer,
-    answers,
-    suggested,
-)
+from tests.unit.cluster.membership.scripted_cluster import ScriptedCluster, answer, answers
 
 FIVE = "n1 n2 n3 n4 n5"
 VOTED, FORCED = ForcedRemoval(4), ForcedRemoval(GAP + 4, skips_vote=True)
@@ -201,14 +196,6 @@ def test_a_diverged_disk_is_recorded_as_a_split():
     cluster.disks = {"n3": answer(hash="bb")}
     declare_lost(cluster, ["n3"], timeout_s=1)
     assert (cluster.sent(LOST)[0][1].force_from, cluster.run.was_split) == (None, True)
-
-
-def test_nodes_of_an_old_release_cannot_outrank_a_forced_topology():
-    cluster = ScriptedCluster(answers("n1 n2"))
-    cluster.disks = {"n3": answer(epoch=GAP + 4)}
-    with pytest.raises(ContradictionError, match="release") as caught:
-        declare_lost(cluster, ["n3"], by_force=True, timeout_s=1)
-    assert suggested(caught.value.hint) == ["kvctl restart n1 n2"]
 
 
 def blocked_majority(**fields):

@@ -123,7 +123,7 @@ def test_only_a_current_node_blames_a_member_and_each_reason_is_listed_once() ->
         ({"gaining": 40, "since_ms": 1000}, "join", 0, 0),
     ],
 )
-def test_the_progress_of_an_old_node_is_estimated_from_the_nodes_that_gain_nothing(
+def test_unreported_progress_is_estimated_from_the_nodes_that_gain_nothing(
     fields: dict[str, int], kind: str, done: int, rate: int
 ) -> None:
     fields = {"gained": 40, "gaining": 30} | fields

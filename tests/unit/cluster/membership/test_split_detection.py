@@ -97,8 +97,7 @@ def force(cluster, base="n1", **request):
         (answers(), 0, 0, "n1 n2 n3", 4),
         (answers(), 9, 0, "n1 n2 n3", 9),
         (answers(epoch=0), 0, 0, "n1", 1),
-        (answers() | answers("n2", hash="aa"), 0, 0, "n2 n1 n3", 4),
-        (answers() | answers("n2", hash="aa"), 0, 7, "n2", 7),
+        (answers(), 0, 7, "n1 n2 n3", 7),
         (answers() | answers("n2", epoch=8) | answers("n3", "n3"), 0, 0, "n1", 8),
     ],
 )
@@ -117,11 +116,10 @@ def test_a_forced_topology_outranks_every_known_epoch_on_the_nodes_that_can_deri
     assert cluster.sent(LOST) == [(name, request) for name in recipients.split()]
 
 
-@pytest.mark.parametrize(("reply", "recorded"), [(None, GAP + 4), (answer(), 0)])
-def test_a_forced_epoch_stays_recorded_only_if_a_node_may_use_it(reply, recorded):
+def test_a_forced_epoch_stays_recorded_if_the_node_does_not_respond():
     cluster = ScriptedCluster(answers())
-    cluster.on(LOST, lambda *_: reply)
-    assert (force(cluster), cluster.run.forced_epoch) == (False, recorded)
+    cluster.on(LOST, lambda *_: None)
+    assert (force(cluster), cluster.run.forced_epoch) == (False, GAP + 4)
 
 
 def test_a_rejected_topology_uses_up_no_epoch():

@@ -169,7 +169,7 @@ def test_version_skew_is_explained_only_if_a_node_runs_another_version() -> None
     nodes = {**view.nodes, "n2": replace(view.nodes["n2"], version="0.9.0")}
     fact, *_, remedy = explain_versions(replace(view, nodes=nodes)).sentences
     assert all(text in fact for text in ("n2", "0.9.0", VERSION)) and "n1" not in fact
-    assert "kvctl restart --all --rolling" in remedy
+    assert "`kvctl restart --all`" in remedy
 
 
 def test_quorum_explanation_uses_the_active_settings() -> None:

@@ -30,6 +30,7 @@ class Nodes:
         monkeypatch.setattr(network, "is_serving", lambda of, name: name in serving[of])
         monkeypatch.setattr(network, "peer_verdicts", lambda of, name: verdicts[of].get(name, {}))
         monkeypatch.setattr(network, "SharedCounts", Mock())
+        monkeypatch.setattr(network, "read_document", lambda *_: None)
         monkeypatch.setattr(ProxiedNetwork, "faults", lambda _: self.faults)
         self.network = ProxiedNetwork(cluster)
 
