@@ -130,8 +130,8 @@ class Engine(ABC):
         """
         return None
 
-    def warn_if_no_records_table(self) -> None:  # noqa: B027 - most engines have no schema
-        """Warn if the keyspace or table for the records is missing, so that no scan finds any."""
+    def require_records_table(self) -> None:  # noqa: B027 - most engines have no schema
+        """Raise `InvalidRequestError` if a scan finds nothing because it cannot see the data."""
 
     # ------------------------------------------------------------------ inspection
 

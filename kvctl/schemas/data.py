@@ -298,6 +298,8 @@ class LoadDocument(Document):
 
     Absent if there was no temporary disk space to count them.
     """
+    deleted: int | UnsetType = UNSET
+    """Number of keys that `--replace` deleted. Present only for `restore`."""
     differing: int | UnsetType = UNSET
     """Number of keys that had a different value or could not be read when they were verified after
     the import. Present only with `--target`."""

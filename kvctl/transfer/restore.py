@@ -20,6 +20,7 @@ from kvctl.client.batch_protocols import OnWrite, WriteBatch
 from kvctl.client.request import PendingGet
 from kvctl.client.results import plain_value
 from kvctl.text.json_stream import Fragment
+from kvctl.text.plural import pluralize
 from kvctl.transfer.backup import RECORDS_FILE
 from kvctl.transfer.formats.jsonl import (
     line_too_long,
@@ -151,13 +152,31 @@ class _RestoreWrite(RecordWrite):
         return not current.revision and _is_restored(current, self._read.saved)
 
 
+class _RestoreTally(LoadTally):
+    """A tally that includes the keys that were deleted because the backup lacks them."""
+
+    deleted = 0
+
+    def count_deleted(self, keys: int) -> None:
+        self.deleted += keys
+
+    def counts(self) -> dict[str, int]:
+        return {**super().counts(), "deleted": self.deleted}
+
+    def summary(self) -> str:
+        deleted = f", {pluralize(self.deleted, 'key')} deleted" if self.deleted else ""
+        return super().summary() + deleted
+
+
 class Restorer(Loader):
     """A loader that replaces each key in the cluster with its versions from a backup."""
+
+    tally: _RestoreTally
 
     def __init__(
         self, client: Client, on_rejection: OnRejection, backpressure: Backpressure | None = None
     ) -> None:
-        tally = LoadTally(on_rejection)
+        tally = _RestoreTally(on_rejection)
         super().__init__(tally, in_flight=client.usual_in_flight, backpressure=backpressure)
         self._keys: set[bytes] = set()
         """The digests of the backup's unexpired keys, if all other keys will be deleted."""
@@ -189,7 +208,9 @@ class Restorer(Loader):
             return 0
         keys = client.scan(keys_only=True)
         extra = (result for result in keys if _digest(result.key) not in self._keys)
-        return delete_scanned(client, extra, backpressure=self.backpressure)
+        return delete_scanned(
+            client, extra, backpressure=self.backpressure, on_deleted=self.tally.count_deleted
+        )
 
     def _prefetch(self, lines: Iterable[Fragment], reads: Batch) -> Iterator[InputEntry]:
         """Yield an entry for each line, well after the read of its key has been submitted."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Annotated, Literal, cast
 
 from kvctl.cli.context import Invocation
@@ -23,6 +23,7 @@ from kvctl.text.plural import pluralize
 from kvctl.text.store_url import is_store_url, printable_url
 from kvctl.transfer.formats import csv_dump
 from kvctl.transfer.formats.jsonl import record_document
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.extensions.targets.client_adapter import StoreClient
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 _SORTED_PAGE_RECORDS = 32
 """The number of records that `dump --sort` writes at once."""
 
-_FILE_NAME = r"\.{0,2}/[^*]*|[^*]*\.(jsonl?|ndjson|[ct]sv|tab|txt|[gx]z|bz2|zst|zip|out|dump|bak)"
+_FILE_NAME = r"\.\.?/.*|.*\.(jsonl?|ndjson|[ct]sv|tab|txt|[gx]z|bz2|zst|zip|out|dump|bak)"
 
 
 @command("dump", needs=Capability.KEY_VALUE, unless="target")
@@ -55,6 +56,9 @@ def dump(
     stays bounded. Deleted and expired keys are omitted. A dump is not a snapshot: a key written
     during the dump can have either its old or its new value.
 
+    The argument is a key prefix. If it matches no key and looks like a file name, a pattern or a
+    URL, the exit code is 2.
+
     With --target, keys that the record format cannot represent, such as Redis lists, are skipped
     with a warning, and the exit code is 1.
 
@@ -72,11 +76,16 @@ def dump(
     ):
         store = cast("StoreClient", client) if target else None
         if store is not None:
-            _mention_other_databases(run, store.target.other_databases())
-        results: Iterable[KeyRecord] = client.scan(prefix, r=r)
+            _require_one_database(run, store.target.other_databases())
+        pages: Iterator[Sequence[KeyRecord]] = filter(
+            _has_records, pages_of(client.scan(prefix, r=r))
+        )
+        first = list(islice(pages, 1))
+        if not first:
+            _require_empty_source(run, prefix, store)
         if format == "csv":
             run.out.content(csv_dump.header_row())
-        pages = pages_of(results)
+        pages = chain(first, pages)
         if sort:
             pages = _sorted_by_key(pages)
         for page in pages:
@@ -89,29 +98,34 @@ def dump(
                     else:
                         run.out.json_line(record_document(result))
                     progress.advance()
-    if not progress.records and not target:
-        run.engine.warn_if_no_records_table()
     if progress.records or not prefix:
         run.out.note(f"exported {pluralize(progress.records, 'record')}")
     else:
-        _explain_empty_dump(run, prefix)
+        run.out.note(f"exported 0 records: no key has the prefix '{os.fsdecode(prefix)}'")
     skipped: dict[str, int] = {} if store is None else store.skipped
     for template, count in skipped.items():
         run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")
     return ExitCode.NO if skipped else ExitCode.DONE
 
 
-def _mention_other_databases(run: Invocation, key_counts: dict[str, int] | None) -> None:
+def _has_records(page: Sequence[KeyRecord]) -> bool:
+    return any(result.found for result in page)
+
+
+def _require_one_database(run: Invocation, key_counts: dict[str, int] | None) -> None:
+    """Raise `InvalidRequestError` if the URL names no database, and others than 0 have keys."""
     if key_counts is None:
         run.out.note(
             "exporting only database 0; without INFO, kvctl cannot tell if others have keys"
         )
     elif key_counts:
-        others = (f"{name} ({pluralize(count, 'key')})" for name, count in key_counts.items())
-        run.out.warn(
-            f"exporting only database 0; other databases with keys: {', '.join(others)}",
-            hint="to select a database, put its number after the port, as in "
-            f"HOST:PORT/{next(iter(key_counts))}",
+        others = (
+            f"database {name} has {pluralize(count, 'key')}" for name, count in key_counts.items()
+        )
+        raise InvalidRequestError(
+            f"the URL names no database, but {', '.join(others)}",
+            hint="dump one database at a time, with its number after the port, as in HOST:PORT/0 "
+            f"or HOST:PORT/{next(iter(key_counts))}",
         )
 
 
@@ -121,17 +135,37 @@ def _sorted_by_key(pages: Iterable[Sequence[KeyRecord]]) -> Iterator[Sequence[Ke
         yield records[first : first + _SORTED_PAGE_RECORDS]
 
 
-def _explain_empty_dump(run: Invocation, prefix: bytes) -> None:
-    """Report that no key has the prefix, which may have been meant as a pattern, file or URL."""
+def _require_empty_source(run: Invocation, prefix: bytes, store: StoreClient | None) -> None:
+    """Raise `InvalidRequestError` if a mistake explains why the scan found no records."""
+    if store is None:
+        run.engine.require_records_table()
+    if store is None or not store.skipped:
+        _reject_mistaken_prefix(run, prefix)
+
+
+def _reject_mistaken_prefix(run: Invocation, prefix: bytes) -> None:
+    """Raise `InvalidRequestError` if a prefix that no key has is a URL, a pattern or a file."""
     text = os.fsdecode(prefix)
     if is_store_url(text):
-        run.out.note(f"exported 0 records: no key has the prefix '{printable_url(text)}'")
-        run.out.warn("the URL was used as a key prefix", hint=TARGET_HINT)
-        return
-    run.out.note(f"exported 0 records: no key has the prefix '{text}'")
-    run.warn_if_pattern("dump", prefix)
-    if re.fullmatch(_FILE_NAME, text, re.IGNORECASE):
-        run.out.warn(
-            f"no file was written: '{text}' is a key prefix, not a file name",
+        raise InvalidRequestError(
+            f"no key has the prefix '{printable_url(text)}'", hint=TARGET_HINT
+        )
+    if "*" in text:
+        command = run.suggest("dump", *filter(None, [text.partition("*")[0]]))
+        raise InvalidRequestError(
+            f"no key has the prefix '{text}', in which * is not a wildcard",
+            hint=f"run `{command}` to export every key that starts with the text before it",
+        )
+    if _is_file_name(text):
+        raise InvalidRequestError(
+            f"no file was written: '{text}' is read as a key prefix, and no key has it",
             hint=f"run `{run.suggest('dump')} > {shell_join(text)}` to export to that file",
         )
+
+
+def _is_file_name(text: str) -> bool:
+    """Return True for `all.jsonl` or `/tmp/all`, but not for a prefix such as `/services/web`."""
+    if re.fullmatch(_FILE_NAME, text, re.IGNORECASE):
+        return True
+    directory, _, name = text.rpartition("/")
+    return directory.startswith("/") and bool(name) and os.access(directory, os.W_OK)

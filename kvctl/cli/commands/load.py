@@ -28,7 +28,7 @@ from kvctl.cli.target_client import connect_target
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
-from kvctl.terminal.streams import open_stdin
+from kvctl.terminal.streams import has_stdin, open_stdin
 from kvctl.text.escaping import shell_join
 from kvctl.transfer.formats.format_detection import read_entries
 from kvctl.transfer.formats.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
@@ -41,7 +41,7 @@ from kvctl_node.errors import InvalidRequestError
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient
     from kvctl.extensions.targets.client_adapter import StoreClient
-    from kvctl.extensions.targets.load_preview import LoadPreview
+    from kvctl_node.config.data_centers import Quorum
 
 _InFlight = Annotated[
     int | None,
@@ -55,8 +55,8 @@ _Merge = Annotated[
 ]
 _DryRun = Annotated[
     bool,
-    "Print the schema that would be created, and load nothing. With FILE or -, also count the "
-    "siblings, counters and sets that would be rejected. Requires --target.",
+    "Print the schema that would be created, count the records that would be rejected, and load "
+    "nothing. Requires --target.",
 ]
 
 
@@ -85,8 +85,8 @@ def load(
     counter. See `kvctl help records-reference` for all formats.
 
     A rejected record does not stop the import. Each reason for rejection is reported once, at the
-    end. The exit code is 1 if any record was rejected. Otherwise, it is 4 if the outcome of any
-    write is unknown.
+    end. The exit code is 1 if any record was rejected, or if --key or --key-template gave different
+    records the same key. Otherwise, it is 4 if the outcome of any write is unknown.
 
     If all nodes stop responding or acknowledging writes, the import stops and reports what was
     stored. The exit code is then 4 if any record may have been stored, and 5 otherwise.
@@ -102,26 +102,21 @@ def load(
       kvctl -c a dump | kvctl -c b load
       kvctl dump | kvctl load --target cassandra://localhost
     """
-    options = source.validated()
+    source.validated()  # Report invalid options before connecting.
     if not target and (merge is not None or dry_run):
         raise InvalidRequestError("--merge and --dry-run require --target")
+    if dry_run:
+        return _dry_run(run, file, source, target, at, w, has_merge=merge is not None)
     with ExitStack() as stack:
-        if not dry_run:
-            stream, size = _open_input(file, stack)
+        stream, size = _open_input(file, stack)
         reporter = LoadReporter(run)
         client: KeyValueClient | StoreClient
         loader: Loader
         if target:
             from kvctl.extensions.targets import load as external  # noqa: PLC0415 - an extension
-            from kvctl.extensions.targets.load_preview import LoadPreview  # noqa: PLC0415
 
             client = stack.enter_context(connect_target(run, target, at, w=w))
-            external.ensure_schema(run, client, dry_run=dry_run)
-            if dry_run:
-                is_cassandra = target.startswith("cassandra://")
-                preview = LoadPreview(has_merge=merge is not None, is_cassandra=is_cassandra)
-                _preview(run, file, options, preview)
-                return ExitCode.DONE
+            external.ensure_schema(run, client, dry_run=False)
             in_flight = in_flight or client.usual_in_flight
             loader = external.ExternalLoader(
                 client, reporter.on_rejection, in_flight=in_flight, merge=merge
@@ -133,39 +128,61 @@ def load(
             backpressure = backpressure_for(run, client, w)
             tally = LoadTally(reporter.on_rejection)
             loader = Loader(tally, in_flight=in_flight, w=w, backpressure=backpressure)
-        chunks = read_chunks(stream, loader.on_idle)
-        entries = reporter.announce_format(_read(run, file, chunks, options, reporter.input))
+        entries = _entries(run, file, read_chunks(stream, loader.on_idle), source, reporter)
         if size is not None and not target:
             entries = in_ring_order(entries)
         with _input_progress(run, "load", stream, size) as progress, reporter.summarizing(loader):
             loader.load(client, entries, progress.advance)
+    reporter.require_distinct_keys()
     return load_exit_code(loader.tally)
 
 
-def _preview(run: Invocation, file: str, options: ReadOptions, preview: LoadPreview) -> None:
-    """Report the records that a load would reject, if the command names its input.
+def _dry_run(
+    run: Invocation,
+    file: str,
+    source: InputOptions,
+    target: str,
+    at: DcOptions,
+    w: Quorum | None,
+    *,
+    has_merge: bool,
+) -> ExitCode:
+    """Print the missing schema, and fail if a load would reject the input or any of its records."""
+    from kvctl.extensions.targets.load import ensure_schema  # noqa: PLC0415 - an extension
+    from kvctl.extensions.targets.load_preview import LoadPreview  # noqa: PLC0415
 
-    The exit code of a dry run reflects only the target, so unreadable input is just a warning.
-    """
-    if not run.raw_values("file"):
-        run.out.note("no records were checked; to check them, specify a file, or - for a pipe")
-        return
-    reporter = LoadReporter(run)
-    try:
-        with ExitStack() as stack:
-            stream, size = _open_input(file, stack)
-            chunks = read_chunks(stream, on_idle=lambda: None)
-            entries = reporter.announce_format(_read(run, file, chunks, options, reporter.input))
-            progress = stack.enter_context(_input_progress(run, "read", stream, size))
-            for entry in entries:
+    with ExitStack() as stack:
+        opened = _open_input(file, stack) if run.raw_values("file") or has_stdin() else None
+        with connect_target(run, target, at, w=w) as client:
+            ensure_schema(run, client, dry_run=True)
+        if opened is None:
+            run.out.note("no records were checked; to check them, specify a file or use a pipe")
+            return ExitCode.DONE
+        stream, size = opened
+        reporter = LoadReporter(run)
+        preview = LoadPreview(has_merge=has_merge, is_cassandra=target.startswith("cassandra://"))
+        chunks = read_chunks(stream, on_idle=lambda: None)
+        with _input_progress(run, "read", stream, size) as progress:
+            for entry in _entries(run, file, chunks, source, reporter):
                 preview.add(entry)
                 progress.advance(entry.size)
-    except InvalidRequestError as error:
-        run.out.warn(f"could not check all records: {error.message}", error.hint)
-        if not preview.records:
-            return
     preview.report(run.out)
     reporter.warn_about_input()
+    reporter.require_distinct_keys(dry_run=True)
+    return ExitCode.NO if preview.rejected else ExitCode.DONE
+
+
+def _entries(
+    run: Invocation,
+    file: str,
+    chunks: Iterator[bytes],
+    source: InputOptions,
+    reporter: LoadReporter,
+) -> Iterator[InputEntry]:
+    """Return the input's entries, which pass through the reporter."""
+    options = source.validated()
+    entries = reporter.announce_format(_read(run, file, chunks, options, reporter.input))
+    return reporter.watch_keys(entries) if options.key and not source.allow_repeats else entries
 
 
 def _input_progress(run: Invocation, label: str, stream: IO[bytes], size: int | None) -> Progress:

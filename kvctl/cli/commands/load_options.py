@@ -63,6 +63,15 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
         "CHARSET",
         "Text encoding, such as windows-1252 (default: UTF-8, UTF-16 or UTF-32).",
     ] = None
+    ignore_ttl: Annotated[
+        bool,
+        "Store a record permanently if it has an etcd lease or a field such as `ttl`, instead of "
+        "rejecting it. `expires_ms` still applies.",
+    ] = False
+    allow_repeats: Annotated[
+        bool,
+        "Exit with code 0 even if --key or --key-template gives different records the same key.",
+    ] = False
 
     def validated(self) -> ReadOptions:
         """Return the options for the readers. Raises `InvalidRequestError`."""
@@ -101,6 +110,7 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
             skip_lines=self.skip_lines or 0,
             encoding=self.encoding,
             quoting=self.quoting,
+            ignore_ttl=self.ignore_ttl,
         )
 
     def _key(self) -> KeyTemplate | None:

@@ -16,7 +16,6 @@ from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
-from kvctl.text.plural import pluralize
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, read_manifest
 from kvctl.transfer.restore import Restorer
 from kvctl_node.config.permissions import is_missing
@@ -69,12 +68,11 @@ def restore(
         backpressure = backpressure_for(run, client)
         restorer = Restorer(client, reporter.on_rejection, backpressure)
         with reporter.summarizing(restorer):
-            deleted = restorer.restore(directory, replace=replace, on_line=progress.advance)
+            restorer.restore(directory, replace=replace, on_line=progress.advance)
     if code := load_exit_code(restorer.tally):
+        if replace:
+            run.out.note("no keys were deleted, because not every record is known to be stored")
         return code
-    if replace:
-        absent = "expired or not present" if restorer.tally.expired else "not present"
-        run.out.note(f"deleted {pluralize(deleted, 'key')} {absent} in the backup")
     made_at = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(summary.made_at_s))
     run.out.note(f"restored the backup of cluster {summary.cluster!r} taken at {made_at}")
     return ExitCode.DONE

@@ -10,18 +10,23 @@ from itertools import chain, islice
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import print_error_document
-from kvctl.errors import ExitCode, exit_code_of
+from kvctl.errors import ExitCode, KvctlError, exit_code_of
 from kvctl.terminal.streams import print_error
 from kvctl.text.plural import pluralize
-from kvctl.transfer.formats.jsonl import CONTENT_FIELDS
 from kvctl.transfer.formats.key_template import TEMPLATE_HINT
-from kvctl.transfer.formats.reader_types import InputEntry, InputReport, OverriddenType, quote_text
+from kvctl.transfer.formats.reader_types import InputEntry, InputReport
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
+from kvctl.transfer.writes.repeated_keys import KeyCollisions
 from kvctl_node.errors import StoreError
 
 _LONGER_TEMPLATE_HINT = "to keep every record, add a field that tells them apart to the template"
-_UPDATE_COMMANDS = {"counter": "`kvctl incr`", "set": "`kvctl set add` or `kvctl set rm`"}
+
+
+class RepeatedKeyError(KvctlError):
+    """The fields that the user chose as the key do not identify a record."""
+
+    exit_code = ExitCode.NO
 
 
 class LoadReporter:
@@ -30,6 +35,7 @@ class LoadReporter:
     def __init__(self, run: Invocation) -> None:
         self._out = run.out
         self._has_template = bool(run.raw_values("key_template"))
+        self._collisions = KeyCollisions()
         self.input = InputReport()
 
     def on_rejection(self, number: int, key: str, error: StoreError) -> None:
@@ -44,6 +50,27 @@ class LoadReporter:
         if self.input.description:
             self._out.note(self.input.description)
         yield from chain(first, entries)
+
+    def watch_keys(self, entries: Iterator[InputEntry]) -> Iterator[InputEntry]:
+        """Yield the entries, and remember them for `require_distinct_keys`."""
+        return self._collisions.watch(entries)
+
+    def require_distinct_keys(self, *, dry_run: bool = False) -> None:
+        """Raise `RepeatedKeyError` if the watched entries have different records for one key."""
+        lost = self._collisions.finish()
+        if lost is None:
+            raise RepeatedKeyError(
+                f"cannot tell whether records overwrite each other: {self._collisions.error}",
+                hint="free some temporary disk space, or pass --allow-repeats to skip this check",
+            )
+        if lost:
+            verb = "would be" if dry_run else "was" if lost == 1 else "were"
+            raise RepeatedKeyError(
+                f"{pluralize(lost, 'record')} {verb} overwritten by a different record with the "
+                "same key",
+                hint=f"{_LONGER_TEMPLATE_HINT if self._has_template else TEMPLATE_HINT}; to keep "
+                "only the last record of each key, pass --allow-repeats",
+            )
 
     @contextmanager
     def summarizing(self, loader: Loader) -> Iterator[None]:
@@ -84,10 +111,6 @@ class LoadReporter:
             for hint in tally.failures.hints:
                 self._out.note(f"hint: {hint}")
         self._out.note(tally.summary())
-        if tally.replaced and report.has_key_fields:
-            self._out.note(
-                f"hint: {_LONGER_TEMPLATE_HINT if self._has_template else TEMPLATE_HINT}"
-            )
         if tally.repeated_keys.error:
             self._out.warn(f"could not count repeated keys: {tally.repeated_keys.error}")
         self.warn_about_input()
@@ -96,21 +119,10 @@ class LoadReporter:
         """Print the readers' warnings."""
         for name in sorted(self.input.ignored_fields):
             self._out.warn(f"ignored unknown field {name!r} in some records")
-        for warning, hint in self.input.warnings.items():
-            self._out.warn(warning, hint)
-        for name, overridden in self.input.overridden_types.items():
-            self._warn_about_overridden_type(name, overridden)
-
-    def _warn_about_overridden_type(self, name: str, overridden: OverriddenType) -> None:
-        first, content = overridden.first, CONTENT_FIELDS[name]
-        value = (first.versions[0] or b"").decode(errors="replace")
-        self._out.warn(
-            f"a `value` field overrides the {name} in {pluralize(overridden.records, 'record')}: "
-            f"loading key {quote_text(first.key)} stores the plain value {quote_text(value)} "
-            f"instead of the {content} {quote_text(overridden.ignored_content)}",
-            f"change a {name} with {_UPDATE_COMMANDS[name]}; to load one, give its record "
-            f"`{content}` and no `value`",
-        )
+        if self.input.is_partial_export:
+            self._out.warn(
+                "etcd has more keys than this export", "export without --limit to get every key"
+            )
 
 
 @contextmanager

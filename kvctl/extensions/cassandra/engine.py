@@ -17,6 +17,7 @@ from kvctl.extensions.targets.fault_schedule import FaultKind
 from kvctl.extensions.targets.registry import open_target, require_cassandra_driver
 from kvctl.text.node_names import summarize_list
 from kvctl.text.store_url import StoreUrl, parse_url, printable_url
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -221,7 +222,7 @@ class CassandraEngine(Engine):
         parse_url(self._options.cluster or "")
         return self
 
-    def warn_if_no_records_table(self) -> None:
+    def require_records_table(self) -> None:
         keyspace, keyspaces = self.connection.keyspace, self.connection.metadata.keyspaces
         from kvctl.extensions.targets.cassandra.schema import SYSTEM_KEYSPACES, TABLE
 
@@ -229,11 +230,11 @@ class CassandraEngine(Engine):
             hint = "check the keyspace in the URL"
             if others := sorted(keyspaces.keys() - SYSTEM_KEYSPACES):
                 hint += f"; the cluster has {summarize_list(others)}"
-            self._options.caller.warn(f"keyspace {keyspace!r} does not exist; {hint}")
-        elif TABLE not in keyspaces[keyspace].tables:
-            self._options.caller.warn(
-                f"keyspace {keyspace!r} has no table {TABLE!r}, and kvctl reads no other; "
-                "use cqlsh's COPY TO to export another table"
+            raise InvalidRequestError(f"keyspace {keyspace!r} does not exist", hint=hint)
+        if keyspaces[keyspace].tables and TABLE not in keyspaces[keyspace].tables:
+            raise InvalidRequestError(
+                f"keyspace {keyspace!r} has no table {TABLE!r}, and kvctl reads no other",
+                hint="use cqlsh's COPY TO to export another table",
             )
 
     def explain_read(self, result: GetResult) -> Sequence[str]:

@@ -36,7 +36,7 @@ class LoadPreview:
     """A count of the input's records, by the reason that `ExternalLoader` would reject them."""
 
     def __init__(self, *, has_merge: bool, is_cassandra: bool) -> None:
-        self.records = 0
+        self._records = 0
         self._has_merge = has_merge
         self._is_cassandra = is_cassandra
         self._late_expiries = 0
@@ -47,8 +47,13 @@ class LoadPreview:
         """The number of rejected records, by message template."""
         self._first: dict[str, InputEntry] = {}
 
+    @property
+    def rejected(self) -> int:
+        """The number of records that a load would reject."""
+        return self._rejected.total()
+
     def add(self, entry: InputEntry) -> None:
-        self.records += 1
+        self._records += 1
         if not isinstance(entry.record, LoadedRecord):
             self._reject(_INVALID, entry)
             return
@@ -97,8 +102,8 @@ class LoadPreview:
                 f"NONE`, {_EXPIRY_HINT}",
             )
         parts = [
-            f"read {pluralize(self.records, 'record')}",
-            f"{self._rejected.total():,} would be rejected",
+            f"read {pluralize(self._records, 'record')}",
+            f"{self.rejected:,} would be rejected",
         ]
         if self._to_merge:
             parts.append(f"{self._to_merge:,} would go to --merge, which was not run")

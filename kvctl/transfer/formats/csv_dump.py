@@ -12,7 +12,7 @@ data type, or that is not UTF-8, does not fit into two cells, so its value cell 
 record.
 
 A table with further columns may be an annotated dump, or an unrelated table that happens to have an
-`enc` column. Only the rows that `dump` could have written are decoded there.
+`enc` column. Only the rows whose `enc` is one that `dump` writes are decoded there.
 """
 
 from __future__ import annotations

@@ -5,7 +5,6 @@ from __future__ import annotations
 import csv
 import io
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import partial
 from itertools import chain, islice
 from typing import NamedTuple
@@ -23,17 +22,23 @@ from kvctl.transfer.formats.csv_layout import (
     significant_cells,
     trim_trailing_cells,
 )
+from kvctl.transfer.formats.expiry_fields import (
+    EXPIRES_MS,
+    is_expiry_field,
+    read_expiry,
+    with_expiry,
+)
 from kvctl.transfer.formats.key_template import KeyTemplate
 from kvctl.transfer.formats.quoting import (
     NULL,
     QUOTING_HINT,
-    QuotingDoubts,
     cassandra_rows,
     csv_rows,
     encoding_error,
     escaped_rows,
     unquoted_rows,
 )
+from kvctl.transfer.formats.quoting_doubts import reject_doubtful
 from kvctl.transfer.formats.reader_types import (
     CHARS_MAX,
     InputEntry,
@@ -52,8 +57,6 @@ from kvctl_node.errors import InvalidRequestError
 
 _ESCAPED = ("backslash", *DIALECTS)
 """The values of `--quoting` that only databases write, with no padding."""
-_UNDECODED = "some rows were stored as written, because their `enc` cell is not valid for the value"
-_UNDECODED_HINT = "use utf-8, base64 or record, or pass `--value value` to ignore the column"
 
 
 def read_csv(
@@ -127,14 +130,17 @@ def _open_delimited(
     lines, delimiter = chain(start.lines, lines), start.delimiter
     padding = _padding(start, options)
     if options.quoting == "backslash":
-        rows = escaped_rows(lines, delimiter, report)
+        rows = escaped_rows(lines, delimiter)
     elif options.quoting in DIALECTS:
         rows = cassandra_rows(lines, delimiter, options.quoting)
     elif options.quoting == "none":
         rows = unquoted_rows(lines, delimiter)
     else:
-        doubts = None if options.quoting else QuotingDoubts(delimiter, report)
-        rows = csv_rows(lines, delimiter, doubts, is_spaced=bool(padding))
+        sourced = csv_rows(lines, delimiter, is_spaced=bool(padding))
+        if options.quoting:
+            rows = ((source[0][0], cells) for source, cells in sourced)
+        else:
+            rows = reject_doubtful(sourced, delimiter, has_header=start.has_header)
     number, first = next(rows, (0, []))
     if isinstance(first, InvalidRequestError):
         raise InvalidRequestError(f"line {number}: {first.message}", hint=first.hint)
@@ -151,7 +157,8 @@ def _padding(start: TableStart, options: ReadOptions) -> str:
     A line such as `key, value` implies a space after every delimiter. Otherwise, spaces are data.
     """
     text, delimiter = start.lines[0][1].rstrip("\r\n"), start.delimiter
-    if options.quoting in _ESCAPED or (options.quoting == "none" and delimiter == "\t"):
+    is_printed = delimiter == "\t" and (options.quoting == "none" or not start.has_header)
+    if options.quoting in _ESCAPED or is_printed:
         return ""
     if delimiter == "|" and text.startswith("| ") and text.endswith(" |"):
         return "both"
@@ -203,10 +210,16 @@ class _Table:
         self._padding = padding
         self._strips_left = bool(padding) and options.quoting == "none"
         self.overflow_hint = QUOTING_HINT if options.quoting in (None, "csv") else ""
-        self._report = report
+        self._ignore_ttl = options.ignore_ttl
+        self._expiry_columns = {
+            name: index
+            for index, name in enumerate(self._names)
+            if options.reads_expiry and is_expiry_field(name)
+            if self._value is not None and index not in (self.key_index, self._value)
+        }
         self._dump = _find_dump_columns(self._names, options)
         report.format = {"": "table", "\t": "tsv"}.get(start.delimiter, "csv")
-        report.header, report.has_key_fields = start.has_header, True
+        report.header = start.has_header
         report.key_column = self.key_index + 1
         report.value_column = None if self._value is None else self._value + 1
         report.description = self._describe(start)
@@ -235,26 +248,24 @@ class _Table:
             return LoadedRecord(key, (self._as_json(key, cells),))
         if cells[self._value] is NULL:
             raise RefusedRecordError(key, "the value is null")
-        if self._dump and (record := self._decode(self._dump, cells)):
+        record = self._dump and self._decode(self._dump, cells)
+        if record is None:
+            record = LoadedRecord(key, (cells[self._value].encode("utf-8", "surrogateescape"),))
+        return self._with_expiry(record, cells) if self._expiry_columns else record
+
+    def _with_expiry(self, record: LoadedRecord, cells: list[str]) -> LoadedRecord:
+        if record.expires_ms:  # A dump's row holds a whole record.
             return record
-        if key != key.strip():
-            warning = "some keys start or end with whitespace, which was preserved"
-            self._report.warnings[warning] = ""
-        return LoadedRecord(key, (cells[self._value].encode("utf-8", "surrogateescape"),))
+        fields = {name: cells[at] for name, at in self._expiry_columns.items() if at < len(cells)}
+        return with_expiry(record, read_expiry(record.key, fields, ignore_ttl=self._ignore_ttl))
 
     def _decode(self, dump: _DumpColumns, cells: list[str]) -> LoadedRecord | None:
         """Return the record for a dump's row, or None if the row must be stored as written."""
         cells = cells + [""] * (self._width - len(cells))
         key, value, enc = cells[dump.key], cells[dump.value], cells[dump.enc]
-        record = None
-        if not dump.has_others:
-            record = csv_dump.parse_dump_row(key, value, enc)
-        elif enc in csv_dump.ENCODINGS:
-            with suppress(InvalidRequestError):
-                record = csv_dump.parse_dump_row(key, value, enc)
-        if record is None:
-            self._report.warnings[_UNDECODED] = _UNDECODED_HINT
+        if dump.has_others and enc.strip().lower() not in csv_dump.ENCODINGS:
             return None
+        record = csv_dump.parse_dump_row(key, value, enc)
         cells[dump.key] = record.key  # The decoded key can differ from its cell.
         if self._template is None:
             return record._replace(key=cells[self.key_index])
@@ -266,9 +277,6 @@ class _Table:
             part = cells[index] if index < len(cells) else ""
             if not part:
                 raise InvalidRequestError(f"key {self._column(index)} is missing or empty")
-            if part != part.strip():
-                warning = "some key cells start or end with whitespace, which was preserved"
-                self._report.warnings[warning] = ""
             parts.append(part)
         return template.render(parts)
 
@@ -299,7 +307,11 @@ class _Table:
         columns = " and ".join(map(self._column, self._key_columns))
         key = columns if self._template is None else f"built from {columns}"
         facts = [header, f"key is {key}", f"value is {value}"]
-        used = (*self._key_columns, self._value, self._dump and self._dump.enc)
+        used = [*self._key_columns, self._value, self._dump and self._dump.enc]
+        for name, index in self._expiry_columns.items():
+            if normalize_name(name) == EXPIRES_MS:
+                facts.append(f"expiry is {self._column(index)}")
+                used.append(index)
         unused = [name for index, name in enumerate(self._names) if name and index not in used]
         if unused and self._value is not None:
             facts.append(f"ignoring {quote_names(unused)}")

@@ -150,7 +150,7 @@ def _only_delimiter(line: Line, options: ReadOptions) -> str:
         )
     if found:
         return found[0]
-    last = line[1].rstrip("\r\n")[-1:]  # If the row's value is empty, this is the delimiter.
+    last = line[1].rstrip(" \r\n")[-1:]  # If the row's value is empty, this is the delimiter.
     return last if last in DELIMITERS and "," not in _QUOTED.sub("", line[1]) else ","
 
 

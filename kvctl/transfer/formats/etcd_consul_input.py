@@ -14,8 +14,9 @@ from collections.abc import Iterator
 
 import msgspec
 
+from kvctl.transfer.formats.expiry_fields import IGNORE_TTL_HINT
 from kvctl.transfer.formats.jsonl import Fields, decode_json, from_base64
-from kvctl.transfer.formats.reader_types import InputReport, LoadedRecord
+from kvctl.transfer.formats.reader_types import InputReport, LoadedRecord, RefusedRecordError
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -44,7 +45,7 @@ class _ConsulPair(msgspec.Struct):
 _etcd_decoder = msgspec.json.Decoder(_EtcdResponse)
 _consul_decoder = msgspec.json.Decoder(_ConsulPair)
 _optional_string_decoder: msgspec.json.Decoder[str | None] = msgspec.json.Decoder(str | None)
-_LEASE_HINT = "an etcd export lacks the TTLs; use `kvctl dump --target etcd://...` to keep them"
+_LEASE_HINT = f"export with `kvctl dump --target etcd://...` to keep the TTLs, or {IGNORE_TTL_HINT}"
 _CONSUL_ENTERPRISE_FIELDS = frozenset({"namespace", "partition"})
 
 
@@ -99,22 +100,24 @@ def _is_base64(raw: msgspec.Raw) -> bool:
     return True
 
 
-def parse_etcd(text: bytes, report: InputReport) -> Iterator[LoadedRecord | InvalidRequestError]:
+def parse_etcd(
+    text: bytes, report: InputReport, *, ignore_ttl: bool
+) -> Iterator[LoadedRecord | InvalidRequestError]:
     """Yield a record or an error for each pair. Raise `InvalidRequestError` for other JSON."""
     response = decode_json(text, _etcd_decoder)
     if response.kvs and all(pair.value is None for pair in response.kvs):
         raise InvalidRequestError(
             "the etcd export contains keys but no values", hint="export without --keys-only"
         )
-    if response.more:
-        report.warnings["the etcd export is incomplete"] = "export without --limit to get every key"
+    report.is_partial_export = response.more  # Every page but the last has this flag.
     for pair in response.kvs or ([] if response.header is not None else [response]):
-        if pair.lease:
-            report.warnings["keys with a lease were stored without an expiry"] = _LEASE_HINT
         try:
             if pair.key is None:
                 raise InvalidRequestError("invalid record: missing field `key`")
             key = from_base64(pair.key, pair.key, "key").decode("utf-8", "surrogateescape")
+            if pair.lease not in (0, "0") and not ignore_ttl:
+                message = "the key has a lease, but an etcd export lacks its TTL"
+                raise RefusedRecordError(key, message, _LEASE_HINT)
             yield LoadedRecord(key, (from_base64(key, pair.value or "", "value"),))
         except InvalidRequestError as error:
             yield error

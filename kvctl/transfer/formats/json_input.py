@@ -16,11 +16,11 @@ from typing import IO
 from kvctl.text.escaping import shell_join
 from kvctl.text.json_stream import Fragment
 from kvctl.transfer.formats import etcd_consul_input, json_map
-from kvctl.transfer.formats.json_objects import parse_object
+from kvctl.transfer.formats.expiry_fields import is_expiry_field, with_expiry
+from kvctl.transfer.formats.json_objects import object_expiry, parse_object
 from kvctl.transfer.formats.json_path import field_hint, find_field, is_scalar
 from kvctl.transfer.formats.json_tables import JsonTable, find_table
 from kvctl.transfer.formats.jsonl import (
-    CONTENT_FIELDS,
     Fields,
     MissingKeyError,
     line_too_long,
@@ -33,7 +33,6 @@ from kvctl.transfer.formats.reader_types import (
     InputEntry,
     InputReport,
     LoadedRecord,
-    OverriddenType,
     ReadOptions,
     normalize_name,
     quote_names,
@@ -66,7 +65,7 @@ def read_json(
         return
     if options.is_dump:
         report.format = "json"
-        parse = partial(_parse_dump_record, options.key, report)
+        parse = partial(_parse_dump_record, options, report)
         yield from _entries(chain(start, texts), parse)
         return
     fields = _fields_if_valid(start[0][1])
@@ -85,7 +84,7 @@ def read_json(
             start += islice(texts, 1)
             if len(start) > 1:
                 may_be_map = fields.keys().isdisjoint(_fields_if_valid(start[1][1]) or ())
-            elif table := _choose_table(fields, names, report):
+            elif table := _choose_table(fields, names):
                 yield from _table_entries(start[0][0], table, options, report)
                 return
             elif not names and json_map.is_map(fields):
@@ -95,13 +94,13 @@ def read_json(
     texts = chain(start, texts)
     if names:
         _describe(report, "JSON objects", key, options.value)
-        yield from _entries(texts, lambda text: [parse_object(text, key, options.value, report)])
+        yield from _entries(texts, lambda text: [parse_object(text, key, options.value, options)])
         return
     report.description = _DESCRIPTIONS.get(report.format, "")
     parsers: dict[str, Callable[[bytes], _Records]] = {
-        "json": partial(_parse_record, report, may_be_map),
+        "json": partial(_parse_record, options, report, may_be_map),
         "map": json_map.parse_map,
-        "etcd": partial(etcd_consul_input.parse_etcd, report=report),
+        "etcd": partial(etcd_consul_input.parse_etcd, report=report, ignore_ttl=options.ignore_ttl),
         "consul": etcd_consul_input.parse_consul,
     }
     if options.format == "auto" and report.format == "json":
@@ -123,13 +122,14 @@ def _describe(report: InputReport, source: str, key: KeyTemplate, value: str | N
     origin = fields if key.is_plain else f"built from {fields}"
     stored = f"field {quote_text(value)}" if value else "the entire object"
     report.description = f"reading {source}: key is {origin}, value is {stored}"
-    report.has_key_fields = True
 
 
-def _parse_record(report: InputReport, may_be_map: bool, text: bytes) -> _Records:
+def _parse_record(
+    options: ReadOptions, report: InputReport, may_be_map: bool, text: bytes
+) -> _Records:
     """Parse a kvctl record. If it has no key, suggest the options that would load it."""
     try:
-        return _parse_dump_record(None, report, text)
+        return _parse_dump_record(options, report, text)
     except MissingKeyError as error:
         fields = parse_fields(text)
         if "key" in fields:  # The key is null.
@@ -144,35 +144,23 @@ def _parse_record(report: InputReport, may_be_map: bool, text: bytes) -> _Record
         raise InvalidRequestError(error.message, hint=hint) from error
 
 
-def _parse_dump_record(template: KeyTemplate | None, report: InputReport, text: bytes) -> _Records:
+def _parse_dump_record(options: ReadOptions, report: InputReport, text: bytes) -> _Records:
     """Parse a kvctl record, and apply any template, whose only field is the key."""
     ignored: set[str] = set()
     try:
         record = parse_record(text, ignored)
-        if template is not None:
+        if (template := options.key) is not None:
             record = record._replace(key=template.render(record.key for _ in template.fields))
-        if "type" in ignored:
-            ignored -= _report_overridden_type(record, parse_fields(text), report)
+        if ignored and (expiry_fields := set(filter(is_expiry_field, ignored))):
+            ignored -= expiry_fields
+            if not record.expires_ms:
+                record = with_expiry(record, object_expiry(record.key, parse_fields(text), options))
         return [record]
     finally:
         report.ignored_fields |= ignored  # A misspelled field may explain a rejection.
 
 
-def _report_overridden_type(record: LoadedRecord, fields: Fields, report: InputReport) -> set[str]:
-    """Report a plain value whose record also holds a counter or a set. Return the latter's fields.
-
-    A filter such as `jq '.value += 1'` produces these records from a dump.
-    """
-    for name, content in CONTENT_FIELDS.items():
-        if bytes(fields["type"]) == f'"{name}"'.encode() and content in fields:
-            if record.without_expired():
-                first = OverriddenType(record, bytes(fields[content]).decode(errors="replace"))
-                report.overridden_types.setdefault(name, first).records += 1
-            return {"type", content, "by_expiry"}
-    return set()
-
-
-def _choose_table(fields: Fields, names: list[str], report: InputReport) -> JsonTable | None:
+def _choose_table(fields: Fields, names: list[str]) -> JsonTable | None:
     """Return the table in the input's only object, or None to read the object in another way.
 
     Raise `InvalidRequestError` if it is certainly a table, but its key column is unknown.
@@ -181,21 +169,15 @@ def _choose_table(fields: Fields, names: list[str], report: InputReport) -> Json
     if table is None or names:
         return table
     has_key = find_field(table.first_row, "key") is not None
-    is_certain = table.is_certain or not json_map.is_map(fields)
-    if is_certain and (has_key or not table.first_row):
+    if not table.is_certain and json_map.is_map(fields):
+        return None
+    if has_key or not table.first_row:
         return table
-    columns = quote_names(table.columns)
-    hint = (
-        f"pass --key with one of its columns ({columns}) to store one record per row, or "
-        "`--format map` to store one per top-level field"
+    raise InvalidRequestError(
+        f"cannot tell which column holds the key: the input is {table.description}",
+        hint=f"pass --key with one of its columns ({quote_names(table.columns)}) to store one "
+        "record per row, or `--format map` to store one per top-level field",
     )
-    if is_certain:
-        raise InvalidRequestError(
-            f"cannot tell which column holds the key: the input is {table.description}", hint=hint
-        )
-    warning = f"each top-level field became a key, but the input may be {table.description}"
-    report.warnings[warning] = hint
-    return None
 
 
 def _table_entries(
@@ -207,7 +189,7 @@ def _table_entries(
     _describe(report, table.description, key, value)
     for label, row in table.rows:
         try:
-            yield InputEntry(line, len(row), parse_object(bytes(row), key, value, report, label))
+            yield InputEntry(line, len(row), parse_object(bytes(row), key, value, options, label))
         except InvalidRequestError as error:
             yield InputEntry(line, len(row), error)
 

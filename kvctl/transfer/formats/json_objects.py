@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
+from kvctl.transfer.formats.expiry_fields import is_expiry_field, read_expiry
 from kvctl.transfer.formats.json_path import field_hint, find_field, members
 from kvctl.transfer.formats.json_tables import INDEX
-from kvctl.transfer.formats.jsonl import Fields, key_text, parse_fields, value_text
+from kvctl.transfer.formats.jsonl import Fields, key_text, parse_fields, typed_content, value_text
 from kvctl.transfer.formats.key_template import KeyTemplate
 from kvctl.transfer.formats.reader_types import (
-    InputReport,
     LoadedRecord,
+    ReadOptions,
     RefusedRecordError,
     quote_text,
 )
@@ -18,18 +19,17 @@ from kvctl_node.errors import InvalidRequestError
 
 _INVALID_KEY_TYPES = {"{": "an object", "[": "an array", "t": "true", "f": "false", "n": "null"}
 """The JSON values that cannot be part of a key, by their first character."""
-_DUMP_FIELDS = (
-    *({"value", "enc"}, {"expiring_value"}, {"type", "total"}, {"type", "elements"}),
-    *({"siblings"}, {"expiring_siblings"}, {"typed_siblings"}),
+_DUMP_HINT = (
+    "pass `--format dump` without --value to copy the records with their types and expiry times, "
+    "or `--format json` to read them like any other objects"
 )
-"""The fields that hold the content in each kind of record that `kvctl dump` writes."""
 
 
 def parse_object(
     text: bytes,
     template: KeyTemplate,
     value_field: str | None,
-    report: InputReport,
+    options: ReadOptions,
     label: msgspec.Raw | None = None,
 ) -> LoadedRecord:
     """Return the record for one object. Without `value_field`, the value is the object itself.
@@ -44,28 +44,35 @@ def parse_object(
     value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
     if value is None:
         raise RefusedRecordError(key, "the record has no value")
-    _warn_if_dump(fields, template, value_field, report)
-    return LoadedRecord(key, (value.encode(),))
+    is_guessed = options.format == "auto" and template.option == "--key-template"
+    if is_guessed and _would_damage_dump(fields, value_field):
+        raise RefusedRecordError(key, "ambiguous format: the record is from a dump", _DUMP_HINT)
+    has_expiry = bool(value_field) and options.reads_expiry
+    expiry = object_expiry(key, fields, options) if has_expiry else ()
+    return LoadedRecord(key, (value.encode(),), expiry)
 
 
-def _warn_if_dump(
-    fields: Fields, template: KeyTemplate, value_field: str | None, report: InputReport
-) -> None:
-    """Warn if the object looks like one of kvctl's own records, and was not copied exactly."""
-    if template.option == "--key-template" and "key" in fields:
-        hint = "omit --value, and add `--format dump`" if value_field else "add `--format dump`"
-        hint += " to copy the values of a kvctl dump exactly, with their types and expiry times"
-        if not value_field and any(names <= fields.keys() for names in _DUMP_FIELDS):
-            report.warnings["the input looks like a dump, but each whole record became a value"] = (
-                hint
-            )
-            return
-        if value_field == "value" and bytes(fields.get("enc", b"")) == b'"base64"':
-            report.warnings["binary values were stored as base64 text"] = hint
-    else:
-        hint = f"omit {template.option} and --value to load a kvctl dump with its expiry times"
-    if "expires_ms" in fields:
-        report.warnings["records with an `expires_ms` field were stored without an expiry"] = hint
+def object_expiry(key: str, fields: Fields, options: ReadOptions) -> tuple[int, ...]:
+    """Apply `read_expiry` to the fields of an object."""
+    texts = {name: value_text(raw) or "" for name, raw in fields.items() if is_expiry_field(name)}
+    return read_expiry(key, texts, ignore_ttl=options.ignore_ttl)
+
+
+def _would_damage_dump(fields: Fields, value_field: str | None) -> bool:
+    """Return True for one of kvctl's own records, unless `value_field` holds its exact value."""
+    if "key" not in fields:
+        return False
+    enc = bytes(fields.get("enc", b""))
+    if value_field:
+        return value_field in ("value", "expiring_value") and enc == b'"base64"'
+    versions = (
+        fields.get(name, b"") for name in ("siblings", "expiring_siblings", "typed_siblings")
+    )
+    return (
+        (enc in (b'"utf-8"', b'"base64"') and not {"value", "expiring_value"}.isdisjoint(fields))
+        or typed_content(fields) is not None
+        or any(b'"enc"' in bytes(raw) for raw in versions)
+    )
 
 
 def _key_part(fields: Fields, path: str, template: KeyTemplate) -> str:

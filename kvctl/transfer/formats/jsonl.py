@@ -14,9 +14,9 @@ without support for binary keys rejects the record. Likewise, a record with an e
 0.3.0 would ignore `expires_ms` and store it permanently. `load` accepts either name.
 
 For the same reason, a counter or a set has no `value`, and a list of siblings that includes one is
-named `typed_siblings`. A record that does have a `value` is a plain value whatever its `type`, as
-it was in releases that ignored that field. If the parts of a counter or a set expire at different
-times, `by_expiry` lists them.
+named `typed_siblings`. A record that does have a `value` is a plain value whatever its `type`, and
+is rejected if it also has that type's content. If the parts of a counter or a set expire at
+different times, `by_expiry` lists them.
 
 `load` also reads the `-o jsonl` output of `get`, `scan` and `conflicts`, which has the same fields.
 It ignores unknown fields, with one warning per name. Records do not have to be one per line (see
@@ -37,6 +37,7 @@ import msgspec
 
 from kvctl.client.results import encode_value, plain_value
 from kvctl.text.json_stream import UNCLOSED, Fragment, split_json_stream
+from kvctl.transfer.formats.expiry_fields import invalid_expiry
 from kvctl.transfer.formats.input_stream import ENCODING_HINT
 from kvctl.transfer.formats.reader_types import (
     RESTORED,
@@ -61,7 +62,7 @@ LINE_BYTES_MAX = 128 * 1024 * 1024
 """The maximum size of a JSON object or of any other line, which has to fit in memory."""
 EXPIRY_GROUPS_MAX = 256
 """The most expiry times in a counter or a set. Each comes from a concurrent creation of the key."""
-CONTENT_FIELDS = {"counter": "total", "set": "elements"}
+_CONTENT_FIELDS = {"counter": "total", "set": "elements"}
 """The field that each data type has in place of `value`."""
 _HINT = 'write each record as {"key": "...", "value": "..."}'
 _NO_VALUE_HINT = "name the value's field with --value, or pass `--key key` to store entire objects"
@@ -359,6 +360,8 @@ def _decode_record(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
         key = key_bytes.decode("utf-8", "surrogateescape")
     else:
         raise MissingKeyError("invalid record: missing field `key`")
+    if "type" in unknown:
+        _reject_value_with_typed_content(key, parse_fields(line))
     ignored.update(unknown)
     if record.expiring_value != _NULL or record.expiring_siblings is not None:
         _move_expiring_fields(key, record)
@@ -367,6 +370,26 @@ def _decode_record(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
             raise RefusedRecordError(key, "a record cannot have two lists of siblings")
         record.siblings = record.typed_siblings
     return key, record
+
+
+def typed_content(fields: Fields) -> tuple[str, str] | None:
+    """Return the type of the counter or set in an object, and the field that has its content."""
+    for name, content in _CONTENT_FIELDS.items():
+        if content in fields and bytes(fields.get("type", b"")) == f'"{name}"'.encode():
+            return name, content
+    return None
+
+
+def _reject_value_with_typed_content(key: str, fields: Fields) -> None:
+    """Reject what a filter such as `jq '.value += 1'` makes of a dumped counter or set."""
+    if typed := typed_content(fields):
+        name, content = typed
+        raise RefusedRecordError(
+            key,
+            f"a {name} cannot have both `value` and `{content}`",
+            f"edit `{content}` and remove `value` to load a {name}, or pass `--value value` to "
+            "store plain values",
+        )
 
 
 def _move_expiring_fields(key: str, record: _RecordLine) -> None:
@@ -389,11 +412,7 @@ def _move_expiring_fields(key: str, record: _RecordLine) -> None:
 def _expiry_times(key: str, versions: Sequence[_Content]) -> tuple[int | None, ...]:
     for version in versions:
         if version.expires_ms is not None and not 0 < version.expires_ms <= EXPIRES_MS_MAX:
-            raise RefusedRecordError(
-                key,
-                f"`expires_ms` must be between 1 and {EXPIRES_MS_MAX}, not {version.expires_ms}",
-                "use a Unix time in milliseconds, or omit the field to store the value permanently",
-            )
+            raise invalid_expiry(key, version.expires_ms)
     return pack_expiry(version.expires_ms for version in versions)
 
 

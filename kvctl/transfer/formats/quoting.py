@@ -5,8 +5,8 @@ r"""The ways in which delimited text protects special characters, selected by `-
     backslash   a⇥say "hi" in C:\\tmp       PostgreSQL's COPY, MySQL, `kvctl scan`
     cqlsh, dsbulk                           see `cassandra_csv`
 
-The content often fits several of them. The default is `csv`, and `QuotingDoubts` warns if a cell
-would mean something else in another.
+The content often fits several of them. The default is `csv`, and `quoting_doubts` rejects a row
+that may have been written in another.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from kvctl.transfer.formats.cassandra_csv import (
     read_row,
 )
 from kvctl.transfer.formats.input_stream import ENCODING_HINT
-from kvctl.transfer.formats.reader_types import CHARS_MAX, InputReport, Line, Row
+from kvctl.transfer.formats.reader_types import CHARS_MAX, Line, Row
 from kvctl_node.errors import InvalidRequestError
 
 QUOTING_HINT = (
@@ -41,15 +41,14 @@ class _Null(str):
 NULL = _Null()
 r"""The cell `\N`. It equals the empty string, so compare it by identity."""
 
-_OFTEN_UNQUOTED = "\t|"
-"""The delimiters that many tools write without CSV quoting."""
+SourcedRow = tuple[list[Line], list[str] | InvalidRequestError]
+"""The lines of a row, and its cells or the reason that it is invalid."""
+
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _ESCAPE = re.compile(rb"(?s)\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))")
 _CONTROLS = {b"b": b"\b", b"f": b"\f", b"n": b"\n", b"r": b"\r", b"t": b"\t", b"v": b"\v"}
-_ESCAPED_TEXT = re.compile(r"\\[N.]|(?:[^\\]++|\\[\\bfnrtv0|]|\\x[0-9a-f]{2})*+")
-"""A cell whose backslashes could all have been written by a tool that escapes them."""
 _END_OF_COPY = "\\."
-_ESCAPED_QUOTE = re.compile(r'(?<!\\)(?:\\\\)*+\\"')
+ESCAPED_QUOTE = re.compile(r'(?<!\\)(?:\\\\)*+\\"')
 """A quote after an odd number of backslashes."""
 
 
@@ -73,10 +72,8 @@ def encoding_error(text: str) -> InvalidRequestError | None:
     return InvalidRequestError(message, hint=ENCODING_HINT)
 
 
-def csv_rows(
-    lines: Iterator[Line], delimiter: str, doubts: QuotingDoubts | None, *, is_spaced: bool
-) -> Iterator[Row]:
-    """Yield each row with the number of its first line, or an error in place of an invalid row."""
+def csv_rows(lines: Iterator[Line], delimiter: str, *, is_spaced: bool) -> Iterator[SourcedRow]:
+    """Yield each row with its lines, or an error in place of an invalid row."""
     source: list[Line] = []
 
     def texts() -> Iterator[str]:
@@ -86,7 +83,7 @@ def csv_rows(
 
     reader = csv.reader(texts(), delimiter=delimiter, skipinitialspace=is_spaced, strict=True)
     while True:
-        source.clear()
+        source = []
         try:
             cells = next(reader, None)
         except csv.Error:
@@ -95,17 +92,15 @@ def csv_rows(
             message = "invalid quoting"
             if is_lost:
                 message += "; the rest of the input was not loaded"
-            is_escaped = any(_ESCAPED_QUOTE.search(text) for _, text in source)
+            is_escaped = any(ESCAPED_QUOTE.search(text) for _, text in source)
             hint = DIALECT_HINT if is_escaped else QUOTING_HINT
-            yield source[0][0], InvalidRequestError(message, hint=hint)
+            yield source, InvalidRequestError(message, hint=hint)
             if is_lost:
                 return
             continue
         if cells is None:
             return
-        if doubts is not None:
-            doubts.check(source, cells)
-        yield source[0][0], encoding_error("".join(cells)) or cells
+        yield source, encoding_error("".join(cells)) or cells
 
 
 def unquoted_rows(lines: Iterator[Line], delimiter: str) -> Iterator[Row]:
@@ -127,9 +122,8 @@ def cassandra_rows(lines: Iterator[Line], delimiter: str, dialect: str) -> Itera
             yield number, encoding_error("".join(cells)) or cells
 
 
-def escaped_rows(lines: Iterator[Line], delimiter: str, report: InputReport) -> Iterator[Row]:
-    """Yield each row with its backslash escapes decoded. Warn if a cell seems to be quoted."""
-    has_warned = False
+def escaped_rows(lines: Iterator[Line], delimiter: str) -> Iterator[Row]:
+    """Yield each row with its backslash escapes decoded, or an error in place of an invalid row."""
     for number, first in lines:
         parts, size = [first], len(first)
         while _ends_in_escape(parts[-1][:-1]) and parts[-1].endswith("\n"):  # MySQL's line break
@@ -140,11 +134,10 @@ def escaped_rows(lines: Iterator[Line], delimiter: str, report: InputReport) -> 
                     f"the row on line {number} is longer than {CHARS_MAX:,} characters"
                 )
         text = "".join(parts[:-1]) + parts[-1].rstrip("\r\n")
-        if not has_warned and _has_quoted_cell(text, delimiter):
-            has_warned = True
-            warning = f"the quotes around some cells were not removed, first on line {number}"
-            report.warnings[warning] = DIALECT_HINT
-        if _ends_in_escape(text):
+        if _has_quoted_cell(text, delimiter):
+            message = "a cell is quoted, which `--quoting backslash` does not decode"
+            yield number, InvalidRequestError(message, hint=DIALECT_HINT)
+        elif _ends_in_escape(text):
             hint = "pass `--quoting none` if backslashes are ordinary characters in this input"
             yield number, InvalidRequestError("the row ends with an incomplete escape", hint=hint)
         elif text != _END_OF_COPY:
@@ -155,7 +148,7 @@ def _has_quoted_cell(text: str, delimiter: str) -> bool:
     """Return True if a cell starts with a bare quote, although the writer escapes other quotes."""
     if '\\"' not in text:
         return False
-    return f'{delimiter}"' in delimiter + text and bool(_ESCAPED_QUOTE.search(text))
+    return f'{delimiter}"' in delimiter + text and bool(ESCAPED_QUOTE.search(text))
 
 
 def _ends_in_escape(text: str) -> bool:
@@ -186,85 +179,3 @@ def _escaped_byte(escape: re.Match[bytes]) -> bytes:
     if other is not None:
         return _CONTROLS.get(other, other)
     return bytes([int(hexadecimal, 16) if hexadecimal else int(octal, 8) & 0xFF])
-
-
-class QuotingDoubts:
-    """A detector of rows that were read with CSV quoting but may have been written without it.
-
-    A warning is withdrawn if another row shows which quoting the writer used.
-    """
-
-    def __init__(self, delimiter: str, report: InputReport) -> None:
-        self._delimiter = delimiter
-        self._warnings = report.warnings
-        self._doubts: dict[str, str | None] = {}
-        """The warning for each kind of doubt that has come up, or None once it is ruled out."""
-
-    def check(self, source: list[Line], cells: list[str]) -> None:
-        """Compare a row's cells with the lines that they were read from."""
-        number, text = source[0]
-        if '\\"' in text and len(source) == 1:
-            self._check_escaped_quotes(number, text)
-        if self._delimiter not in _OFTEN_UNQUOTED:
-            return
-        if len(source) > 1 and self._looks_like_rows(source, cells):
-            self._warn(
-                "merged",
-                f"lines {number} to {source[-1][0]} were read as one row, because a quote on line "
-                f"{number} is not closed until line {source[-1][0]}",
-                "pass `--quoting none` to read each line as a row, or `--quoting csv` to confirm",
-            )
-        elif len(source) > 1:
-            self._rule_out("quotes")
-        elif '"' in text:
-            self._check_quotes(number, text, cells)
-        for cell in cells if "\\" in text else ():
-            if not _ESCAPED_TEXT.fullmatch(cell):
-                self._rule_out("escapes")
-            elif "\\" in cell:
-                self._warn(
-                    "escapes",
-                    f"backslashes that look like escapes were stored as is, first on line {number}",
-                    "pass `--quoting backslash` to decode the output of PostgreSQL's COPY, MySQL "
-                    "or kvctl's `scan`, or `--quoting csv` to confirm",
-                )
-
-    def _check_escaped_quotes(self, number: int, text: str) -> None:
-        """Warn if every quote in a line is escaped, as cqlsh writes a cell without a delimiter."""
-        if len(_ESCAPED_QUOTE.findall(text)) == text.count('"'):
-            self._warn(
-                "escaped quotes",
-                f"backslashes before quotes were stored as is, first on line {number}",
-                f"{DIALECT_HINT}, or `--quoting csv` to confirm",
-            )
-
-    def _looks_like_rows(self, source: list[Line], cells: list[str]) -> bool:
-        """Return True if a row that spans several lines has enough delimiters for two rows."""
-        return sum(text.count(self._delimiter) for _, text in source) >= 2 * (len(cells) - 1)
-
-    def _check_quotes(self, number: int, text: str, cells: list[str]) -> None:
-        if text.count('"') == sum(cell.count('"') for cell in cells):
-            return
-        pieces = split_line(text, self._delimiter, "none")
-        # A CSV writer doubles the quotes inside a cell, and some quote every cell.
-        if all(piece.startswith('"') for piece in pieces) or any(
-            '"' in cell and piece.startswith('"')
-            for cell, piece in zip(cells, pieces, strict=False)
-        ):
-            self._rule_out("quotes")
-        else:
-            self._warn(
-                "quotes",
-                f"the quotes around some cells were removed, first on line {number}",
-                "pass `--quoting none` to keep them, or `--quoting csv` to confirm",
-            )
-
-    def _warn(self, kind: str, warning: str, hint: str) -> None:
-        if kind not in self._doubts:
-            self._doubts[kind] = warning
-            self._warnings[warning] = hint
-
-    def _rule_out(self, kind: str) -> None:
-        if warning := self._doubts.get(kind):
-            del self._warnings[warning]
-        self._doubts[kind] = None

@@ -121,6 +121,13 @@ class ReadOptions(NamedTuple):
     quoting: str | None = None
     is_dump: bool = False
     """Whether JSON objects are kvctl's own records, even if `key` is a template."""
+    ignore_ttl: bool = False
+    """Whether to store a record permanently if it has an expiry that cannot be converted."""
+
+    @property
+    def reads_expiry(self) -> bool:
+        """Whether a field such as `expires_ms` or `ttl` describes the record, and is not data."""
+        return self.is_dump or not (self.key or self.value)
 
     @property
     def selected(self) -> dict[str, str]:
@@ -132,32 +139,18 @@ class ReadOptions(NamedTuple):
 
 
 @dataclass
-class OverriddenType:
-    """The records of one data type that are plain values, because they also have a `value`."""
-
-    first: LoadedRecord
-    ignored_content: str
-    """The JSON text of the first record's total or elements."""
-    records: int = 0
-
-
-@dataclass
 class InputReport:
     """A description of how the input was interpreted, which the readers fill in."""
 
     format: str = ""
     description: str = ""
     """A status line. It is empty for kvctl's own JSON records, which need no interpretation."""
-    has_key_fields: bool = False
-    """Whether the keys come from columns or fields that the user can choose."""
     header: bool | None = None
     key_column: int | None = None
     value_column: int | None = None
     ignored_fields: set[str] = field(default_factory=set)
-    overridden_types: dict[str, OverriddenType] = field(default_factory=dict)
-    """The counters and sets that were read as plain values, by type name."""
-    warnings: dict[str, str] = field(default_factory=dict)
-    """A mapping from each warning to its hint."""
+    is_partial_export: bool = False
+    """Whether the input says that its source has more keys."""
 
 
 def normalize_name(name: str) -> str:

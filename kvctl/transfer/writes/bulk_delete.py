@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kvctl.client import Pending
@@ -83,16 +83,19 @@ def delete_scanned(
     *,
     w: Quorum | None = None,
     backpressure: Backpressure | None = None,
+    on_deleted: Callable[[int], None] = lambda keys: None,
 ) -> int:
     """Delete the versions that a scan returned, and return the number of keys.
 
-    Raise the error of the first failed delete.
+    `on_deleted` receives the number of keys that each batch deleted. Raise the error of the first
+    failed delete.
     """
     contexts = [(result.key, context_for_delete(result)) for result in results]
     first_error: StoreError | None = None
     for start in range(0, len(contexts), BATCH_KEYS):
         chunk = dict(contexts[start : start + BATCH_KEYS])
         errors = delete_keys(client, chunk, {"w": w}, backpressure)
+        on_deleted(len(chunk) - len(errors))
         first_error = first_error or next(iter(errors.values()), None)
     if first_error is not None:
         raise first_error

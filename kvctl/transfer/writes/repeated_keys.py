@@ -7,6 +7,9 @@ temporary SQLite database, which takes about 15 bytes per key and is deleted whe
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Hashable, Iterable, Iterator
+
+from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
 
 HASHES_MAX = 100_000
 """The maximum number of hashes in memory."""
@@ -24,7 +27,7 @@ class RepeatedKeys:
         self._spilled = 0
         """The number of distinct hashes in the database."""
 
-    def add(self, key: str) -> None:
+    def add(self, key: Hashable) -> None:
         self._added += 1
         self._hashes.add(hash(key))
         if len(self._hashes) >= HASHES_MAX:
@@ -49,3 +52,29 @@ class RepeatedKeys:
         except sqlite3.Error as error:
             self.error = str(error)  # The import matters more than the count.
         self._hashes.clear()
+
+
+class KeyCollisions:
+    """A count of the distinct records that are lost because another one has the same key."""
+
+    def __init__(self) -> None:
+        self._keys = RepeatedKeys()
+        self._records = RepeatedKeys()
+
+    @property
+    def error(self) -> str:
+        """Why the records could not be counted."""
+        return self._keys.error or self._records.error
+
+    def watch(self, entries: Iterable[InputEntry]) -> Iterator[InputEntry]:
+        """Yield the entries, and count their records."""
+        for entry in entries:
+            if isinstance(entry.record, LoadedRecord):
+                self._keys.add(entry.record.key)
+                self._records.add(entry.record)
+            yield entry
+
+    def finish(self) -> int | None:
+        """Return the count, in which exact duplicates are one record, or None after an `error`."""
+        keys, records = self._keys.finish(), self._records.finish()
+        return None if keys is None or records is None else keys - records

@@ -49,21 +49,21 @@ def test_any_other_quoting_suggests_the_right_one(
 
 
 @pytest.mark.parametrize(
-    ("options", "cell", "stored", "warns"),
+    ("options", "cell", "stored"),
     [
-        (["--quoting", "backslash"], r'"say \"hi\""', '"say "hi""', True),
-        (["--quoting", "backslash"], r'"C:\\"', '"C:\\"', False),
-        ([], r"{\"a\":1}", r"{\"a\":1}", True),
-        ([], r'"C:\"', "C:\\", False),
-        (["--quoting", "csv"], r"{\"a\":1}", r"{\"a\":1}", False),
+        (["--quoting", "backslash"], r'"say \"hi\""', None),
+        (["--quoting", "backslash"], r'"C:\\"', '"C:\\"'),
+        ([], r"{\"a\":1}", None),
+        ([], r'"C:\"', "C:\\"),
+        (["--quoting", "csv"], r"{\"a\":1}", r"{\"a\":1}"),
     ],
 )
-def test_another_quoting_keeps_its_result_but_warns(
-    options: list[str], cell: str, stored: str, warns: bool, kvctl: Command, store: FakeClient
+def test_an_escaped_quote_is_rejected_under_another_quoting(
+    options: list[str], cell: str, stored: str | None, kvctl: Command, store: FakeClient
 ) -> None:
-    outcome = kvctl("load", "-q", *options, stdin=f"key,value\na,{cell}\n".encode())
-    assert (outcome.code, stored_values(store)) == (0, {"a": stored})
-    assert ("`--quoting cqlsh`" in outcome.stderr) == warns
+    outcome = kvctl("load", *options, stdin=f'key,value\na,{cell}\nb,"x"\n'.encode())
+    assert (outcome.code, stored_values(store).get("a")) == (int(stored is None), stored)
+    assert ("`--quoting cqlsh`" in outcome.stderr) == (stored is None)
 
 
 @pytest.mark.parametrize(

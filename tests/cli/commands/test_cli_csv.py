@@ -181,22 +181,22 @@ def test_added_columns_and_fields_do_not_change_what_a_dump_loads(template: byte
     dump = [header_row(), *map(dump_row, ANNOTATED)]
     expected, _ = read_records(dump)
     records, report = read_records([template % line.rstrip() for line in dump])
-    assert (records, report.warnings) == (expected, {})
+    assert records == expected
     assert "ignoring 'note'" in report.description
     lines = [json.dumps({"note": "n", **document}).encode() + b"\n" for document in ANNOTATED]
     records, report = read_records(lines)
     assert (records, report.ignored_fields) == (expected, {"note"})
 
 
-def test_other_rows_of_a_wider_table_are_stored_as_written(
+def test_a_wider_table_is_decoded_only_where_its_enc_is_that_of_a_dump(
     kvctl: Command, store: FakeClient
 ) -> None:
     content = (
         b"key,value,enc,n\na,aGk=,base64,\nb,'=1,,\nc,68,hex,\nd,?,base64,\ne,5,record,\nf,6\n"
     )
     outcome = kvctl("load", stdin=content)
-    assert (outcome.code, outcome.stderr.count("warning:")) == (0, 1)
-    assert stored_values(store) == {"a": "hi", "b": "'=1", "c": "68", "d": "?", "e": "5", "f": "6"}
+    assert (outcome.code, "2 rejected" in outcome.stderr) == (1, True)
+    assert stored_values(store) == {"a": "hi", "b": "'=1", "c": "68", "f": "6"}
     outcome = kvctl("load", "--value", "value", stdin=content)
     assert (stored_values(store)["a"], "warning:" in outcome.stderr) == ("aGk=", False)
 
@@ -240,6 +240,34 @@ def test_rows_that_replace_an_earlier_row_are_counted(kvctl: Command, store: Fak
     assert stored_values(store) == {"Oslo": "cy", "Rome": "bo"}
 
 
+@pytest.mark.parametrize("key", ["--key=city", "--key-template={city}"])
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"city,name\nOslo,al\nRome,bo\nOslo,cy\nRome,bo\nOslo,di\n",
+        b'{"city":"Oslo","name":"al"}{"city":"Rome","name":"bo"}{"city":"Oslo","name":"cy"}'
+        b'{"city":"Rome","name":"bo"}{"city":"Oslo","name":"di"}',
+    ],
+)
+def test_different_records_for_a_chosen_key_fail_unless_allowed(
+    content: bytes, key: str, kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", key, "--value=name", stdin=content)
+    assert (outcome.code, stored_values(store)) == (1, {"Oslo": "di", "Rome": "bo"})
+    assert "error: 2 records" in outcome.stderr and "--allow-repeats" in outcome.stderr
+    assert kvctl("load", key, "--value=name", "--allow-repeats", stdin=content).code == 0
+
+
+@pytest.mark.parametrize(
+    ("content", "options"),
+    [(b"key,value\na,1\na,2\n", []), (b"id,value\na,2\na,2\n", ["--key=id"])],
+)
+def test_updates_of_a_key_and_exact_duplicates_are_ordinary(
+    content: bytes, options: list[str], kvctl: Command, store: FakeClient
+) -> None:
+    assert (kvctl("load", *options, stdin=content).code, stored_values(store)) == (0, {"a": "2"})
+
+
 @pytest.mark.parametrize("content", ["key\nc1\nc2\n", '\ufeff"id"\r\n"1"\r\n', "1\n2\n"])
 @pytest.mark.parametrize(("options", "code"), [("", 1), ("--key id", 1), ("--format csv", 2)])
 def test_a_single_column_is_named_as_the_problem(
@@ -258,11 +286,9 @@ def test_an_empty_first_value_does_not_hide_the_delimiter(
     assert (outcome.code, stored_values(store)) == (0, {"a": "", "b": "1,5"})
 
 
-@pytest.mark.ci
-def test_whitespace_in_a_key_is_kept_with_a_warning(kvctl: Command, store: FakeClient) -> None:
+def test_whitespace_in_a_key_is_kept(kvctl: Command, store: FakeClient) -> None:
     outcome = kvctl("load", "-q", stdin=b"key,value\na ,1\n")
-    assert (outcome.code, stored_values(store)) == (0, {"a ": "1"})
-    assert "warning: " in outcome.stderr
+    assert (outcome.code, outcome.stderr, stored_values(store)) == (0, "", {"a ": "1"})
 
 
 @pytest.mark.ci

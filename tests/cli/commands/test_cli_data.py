@@ -58,14 +58,7 @@ STORED = {
         ("scan t --keys-only", 0, "two\n", ""),
         ("scan b:", 0, "", ""),
         ("conflicts", 0, "gone\tn1:1=v\tn1:2=(deleted)\ntwo\tn1:1=alpha\tn1:2=beta\n", ""),
-        (
-            "dump all.jsonl",
-            0,
-            "",
-            "exported 0 records: no key has the prefix 'all.jsonl'\n"
-            "warning: no file was written: 'all.jsonl' is a key prefix, not a file name\n"
-            "hint: run `kvctl dump > all.jsonl`",
-        ),
+        ("dump all.jsonl", 2, "", "error: no file was written"),
         ("resolve two", 6, "n1:1\talpha\nn1:2\tbeta\n", "hint: run `kvctl resolve two --pick n1:1"),
         (
             "resolve two --pick n9:1",

@@ -305,13 +305,11 @@ def test_a_data_frame_is_read_by_row(content: str, kvctl: Command, store: FakeCl
         ('{"price":{"a1":5,"a2":6},"stock":{"a1":0,"a2":1}}', "index"),
     ],
 )
-def test_a_map_that_may_be_a_data_frame_is_loaded_with_a_warning(
+def test_a_map_that_may_be_a_data_frame_is_read_by_row_only_on_request(
     content: str, key: str, kvctl: Command, store: FakeClient
 ) -> None:
     outcome = kvctl("load", "-q", stdin=content.encode())
     assert (outcome.code, store.objects.keys()) == (0, json.loads(content).keys())
-    assert "warning: " in outcome.stderr and f"'{key}'" in outcome.stderr
-    assert kvctl("load", "-q", "--format", "map", stdin=content.encode()).stderr == ""
     store.objects.clear()
     assert kvctl("load", "--key", key, "--value", "price", stdin=content.encode()).code == 0
     assert stored_values(store) == {"a1": "5", "a2": "6"}
@@ -422,19 +420,12 @@ def test_input_that_contradicts_its_options_stores_nothing(
     assert named in outcome.stderr
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize(
-    ("content", "options"),
-    [
-        (f'{{"header":{{"revision":4}},"kvs":[{ETCD_PAIR}],"more":true}}', ""),
-        (ETCD % '{"key":"YQ==","value":"MQ==","lease":7587}', ""),
-        ('{"key":"a","value":"1","expires_ms":9000000000000}', "--key key --value value"),
-    ],
-    ids=["incomplete export", "lease", "expiry"],
-)
-def test_a_load_that_loses_information_has_a_warning(
-    content: str, options: str, kvctl: Command, store: FakeClient
+@pytest.mark.parametrize(("pages", "warnings"), [([True], 1), ([True, False], 0)])
+def test_an_etcd_export_without_its_last_page_has_a_warning(
+    pages: list[bool], warnings: int, kvctl: Command, store: FakeClient
 ) -> None:
-    outcome = kvctl("load", "-q", *options.split(), stdin=content.encode())
+    page = {"header": {"revision": 4}, "kvs": [json.loads(ETCD_PAIR)]}
+    content = "".join(json.dumps(page | {"more": more}) for more in pages)
+    outcome = kvctl("load", "-q", stdin=content.encode())
     assert (outcome.code, stored_values(store)) == (0, {"a": "1"})
-    assert outcome.stderr.count("warning: ") == 1
+    assert outcome.stderr.count("warning: ") == warnings

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import given
+from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from kvctl.terminal.output import escape_line
 from kvctl.transfer.formats.format_detection import read_entries
 from kvctl.transfer.formats.reader_types import InputReport, LoadedRecord, ReadOptions
+from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.cli.commands.test_cli_csv import stored_values
 from tests.cli.fake_client import FakeClient
@@ -19,44 +20,62 @@ HEADER = "key\tvalue\n"
 
 
 @pytest.mark.parametrize(
-    ("rows", "default", "quoting", "other"),
+    ("content", "as_csv", "quoting", "other"),
     [
-        ('a\t"x\nb\ty"\n', {"a": "x\nb\ty"}, "none", {"a": '"x', "b": 'y"'}),
-        ('a\t"x"\n', {"a": "x"}, "none", {"a": '"x"'}),
-        ("a\tC:\\\\tmp\n", {"a": "C:\\\\tmp"}, "backslash", {"a": "C:\\tmp"}),
-        ("a\\tb\t1\\n2\n", {"a\\tb": "1\\n2"}, "backslash", {"a\tb": "1\n2"}),
+        (HEADER + 'a\t"x\nb\ty"\n', {"a": "x\nb\ty"}, "none", {"a": '"x', "b": 'y"'}),
+        ('key|value\na|"x\nb|y"\n', {"a": "x\nb|y"}, "none", {"a": '"x', "b": 'y"'}),
+        (HEADER + "a\tC:\\\\tmp\n", {"a": "C:\\\\tmp"}, "backslash", {"a": "C:\\tmp"}),
+        (HEADER + "a\\tb\t1\\n2\n", {"a\\tb": "1\\n2"}, "backslash", {"a\tb": "1\n2"}),
+        ('k1\t"x"\nk2\t"y"\n', {"k1": "x", "k2": "y"}, "none", {"k1": '"x"', "k2": '"y"'}),
     ],
 )
-def test_a_second_reading_is_named_in_a_warning(
-    rows: str, default: dict, quoting: str, other: dict, kvctl: Command, store: FakeClient
+def test_a_row_with_a_second_reading_is_rejected_until_an_option_chooses(
+    content: str, as_csv: dict, quoting: str, other: dict, kvctl: Command, store: FakeClient
 ) -> None:
-    content = (HEADER + rows).encode()
-    outcome = kvctl("load", "-q", stdin=content)
-    assert (outcome.code, stored_values(store)) == (0, default)
-    assert "warning: " in outcome.stderr and f"`--quoting {quoting}`" in outcome.stderr
-    for choice, expected in (("csv", default), (quoting, other)):
+    outcome = kvctl("load", stdin=content.encode())
+    assert outcome.code in (1, 2) and stored_values(store) == {}
+    assert f"`--quoting {quoting}`" in outcome.stderr and "`--quoting csv`" in outcome.stderr
+    for choice, expected in (("csv", as_csv), (quoting, other)):
         store.objects.clear()
-        outcome = kvctl("load", "-q", "--quoting", choice, stdin=content)
+        outcome = kvctl("load", "-q", "--quoting", choice, stdin=content.encode())
         assert (outcome.code, outcome.stderr, stored_values(store)) == (0, "", expected)
 
 
 @pytest.mark.parametrize(
-    "content",
+    ("content", "value"),
     [
-        HEADER + 'a\t"x"\nb\t"say ""hi"""\n',
-        HEADER + 'a\t"1\n2"\n',
-        HEADER + 'a\t5" nail\n',
-        HEADER + "a\tC:\\tmp\nb\tC:\\Users\n",
-        '"key"\t"value"\n1\t"x"\n',
-        'key,value\na,"x\nb,y"\nc,C:\\\\tmp\n',
-        "key|value\na|1\n(1 row)\n",
+        (HEADER + 'a1\t"x, y"\n', "x, y"),
+        (HEADER + 'a1\t"1\n2"\n', "1\n2"),
+        (HEADER + 'a1\t"if x:\n\ty"\n', "if x:\n\ty"),
+        (HEADER + 'a1\t"x\nb\ty"\nc\t"say ""hi"""\n', "x\nb\ty"),
+        (HEADER + 'a1\t5" nail\n', '5" nail'),
+        (HEADER + "a1\tC:\\new\n", "C:\\new"),
+        (HEADER + "a1\t\\\\nas\\tmp\n", "\\\\nas\\tmp"),
+        (HEADER + "a1\tCORP\\bob\n", "CORP\\bob"),
+        (HEADER + "a1\tCORP\\tom\nb\tCORP\\al\n", "CORP\\tom"),
+        (HEADER + 'a1\t1\\n2\nb\t"1\t2"\n', "1\\n2"),
+        ('"key"\t"value"\na1\t"1\\n2"\n', "1\\n2"),
+        ('a1\t"x, y"\r\na2\tz\r\n', "x, y"),
+        ("a1\t x\na2\t y\n", " x"),
+        ('key,value\na1,"x\nb,y"\nc,C:\\\\tmp\n', "x\nb,y"),
+        ("key|value\na1|1\n(1 row)\n", "1"),
     ],
 )
-def test_a_table_with_one_reading_has_no_warning(
-    content: str, kvctl: Command, store: FakeClient
+def test_a_table_with_one_reading_is_loaded(
+    content: str, value: str, kvctl: Command, store: FakeClient
 ) -> None:
     outcome = kvctl("load", "-q", stdin=content.encode())
-    assert (outcome.code, outcome.stderr) == (0, "")
+    assert (outcome.code, outcome.stderr, stored_values(store)["a1"]) == (0, "", value)
+
+
+def test_rows_wait_for_evidence_in_order_and_within_a_bound(
+    kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.transfer.formats.quoting_doubts.LOOKAHEAD_CHARS", 20)
+    rows = f"far\t1\\n\nb\t{'x' * 20}\nc\t2\\n\nc\tlast\nd\t\\d\n"
+    outcome = kvctl("load", "-o", "json", stdin=(HEADER + rows).encode())
+    assert (outcome.code, outcome.document["refused"], outcome.error["line"]) == (1, 1, 2)
+    assert stored_values(store) == {"b": "x" * 20, "c": "last", "d": "\\d"}
 
 
 def test_an_unclosed_quote_names_the_option(kvctl: Command, store: FakeClient) -> None:
@@ -96,6 +115,26 @@ def test_the_output_of_scan_round_trips(pairs: list[tuple[bytes, bytes]]) -> Non
     assert records == [
         LoadedRecord(key.decode(errors="surrogateescape"), (value,)) for key, value in pairs
     ]
+
+
+_SCANNED = st.lists(
+    st.sampled_from(["\\", "n", "C:", '"x"', '"y', "\t", "\n", " ", "\0"]), max_size=3
+)
+
+
+@given(st.lists(_SCANNED.map("".join).map(str.encode), min_size=1, max_size=4))
+def test_the_output_of_scan_is_never_misread_without_an_error(values: list[bytes]) -> None:
+    # A value such as `"x""x"` is exactly what a CSV writer makes of `x"x`.
+    assume(not any(b'""' in value for value in values))
+    expected = [LoadedRecord(f"k{number}", (value,)) for number, value in enumerate(values)]
+    text = "".join(f"{key}\t{escape_line(value)}\n" for key, (value,), *_ in expected)
+    entries = read_entries(iter([text.encode()]), ReadOptions(header=False), InputReport())
+    try:
+        records = [entry.record for entry in entries]
+    except InvalidRequestError as error:
+        records = [error]
+    errors = [record for record in records if isinstance(record, InvalidRequestError)]
+    assert "--quoting backslash" in errors[0].hint if errors else records == expected
 
 
 DRAWN = {

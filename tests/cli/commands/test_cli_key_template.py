@@ -107,20 +107,34 @@ def test_a_dump_is_copied_exactly_under_new_keys(dump_format, kvctl):
     assert len(expected) == 4 and kvctl("dump", "copy:", "--sort").lines == expected
 
 
-@pytest.mark.parametrize("line", DUMP.decode().splitlines())
-def test_a_json_dump_is_stored_whole_with_a_warning(line, kvctl, store):
-    outcome = kvctl("load", "-q", "--key-template", "copy:{key}", stdin=line.encode())
-    assert (outcome.code, list(stored_values(store).values())) == (0, [line])
-    assert "--format dump" in outcome.stderr
+@pytest.mark.parametrize(
+    ("line", "options"),
+    [
+        *((line, []) for line in DUMP.splitlines()),
+        (b'{"key":"cart","siblings":[{"value":"a","enc":"utf-8"},{"deleted":true}]}', []),
+        (DUMP.splitlines()[0], ["--value", "value"]),
+    ],
+)
+def test_a_json_dump_needs_a_format(line, options, kvctl, store):
+    command = ("load", "--key-template", "copy:{key}", *options)
+    outcome = kvctl(*command, stdin=line)
+    assert (outcome.code, stored_values(store)) == (1, {})
+    assert "`--format dump`" in outcome.stderr and "`--format json`" in outcome.stderr
+    assert kvctl(*command, "--format", "json", stdin=line).code == 0
+    assert list(stored_values(store).values()) == ["/wA=" if options else line.decode()]
 
 
 @pytest.mark.parametrize(
-    ("content", "options", "warns"),
-    [(DUMP.splitlines()[0], ["--value", "value"], True), (b'{"key":1,"value":2}', [], False)],
+    ("content", "options"),
+    [
+        (b'{"key":1,"value":2}', []),
+        (b'{"key":1,"siblings":["al"],"type":"order","total":5}', []),
+        (b'{"key":1,"value":"2","enc":"utf-8"}', ["--value", "value"]),
+    ],
 )
-def test_only_a_dump_gets_the_warning(content, options, warns, kvctl, store):
-    outcome = kvctl("load", "--key-template", "copy:{key}", *options, stdin=content)
-    assert ("--format dump" in outcome.stderr) is warns
+def test_other_objects_with_a_key_field_need_no_format(content, options, kvctl, store):
+    outcome = kvctl("load", "-q", "--key-template", "copy:{key}", *options, stdin=content)
+    assert (outcome.code, outcome.stderr, list(store.objects)) == (0, "", ["copy:1"])
 
 
 @pytest.mark.parametrize("options", ["--value value", "--key-template {enc}"])

@@ -46,7 +46,7 @@ def rejections(stderr: str) -> list[str]:
 
 def test_each_kind_is_counted_and_nothing_is_written(kvctl: Command, target: Mock) -> None:
     outcome = kvctl(*DRY_RUN, "-", stdin=RECORDS)
-    assert (outcome.code, outcome.stdout) == (0, SCHEMA)
+    assert (outcome.code, outcome.stdout) == (1, SCHEMA)
     assert rejections(outcome.stderr) == ["2 records with siblings", *UNMERGEABLE]
     target.create_schema.assert_not_called()
     target.open_store.assert_not_called()
@@ -62,26 +62,34 @@ def test_only_cassandra_limits_an_expiry(kvctl: Command, url: str) -> None:
     outcome = kvctl("load", "--target", url, "--dry-run", "-", stdin=records.encode())
     warnings = re.findall(r"(would|may) reject 1 record .* line (\d)", outcome.stderr)
     expected = [("would", "3"), ("may", "2")] if url.startswith("cassandra") else []
-    assert (outcome.code, warnings) == (0, expected)
+    assert (outcome.code, warnings) == (int(bool(expected)), expected)
 
 
 def test_the_merge_command_is_not_run(kvctl: Command, tmp_path: Path) -> None:
     file, marker = tmp_path / "records.jsonl", tmp_path / "merged"
     file.write_bytes(RECORDS)
     outcome = kvctl(*DRY_RUN, str(file), "--merge", f"touch {marker}", "-o", "json")
-    assert (outcome.code, outcome.document) == (0, {"definition": ["CREATE TABLE t;"]})
+    assert (outcome.code, outcome.document) == (1, {"definition": ["CREATE TABLE t;"]})
     assert rejections(outcome.stderr) == UNMERGEABLE
     assert not marker.exists()
 
 
-def test_standard_input_is_not_read_by_default(kvctl: Command) -> None:
-    assert kvctl(*DRY_RUN, "-q", stdin=RECORDS) == (0, SCHEMA, "")
+def test_a_pipe_is_read_as_in_a_real_run(kvctl: Command) -> None:
+    assert kvctl(*DRY_RUN, stdin=RECORDS).code == 1
+    assert kvctl(*DRY_RUN, "-q", stdin=RECORDS.splitlines()[0]) == (0, SCHEMA, "")
+
+
+def test_without_input_only_the_schema_is_printed(kvctl: Command) -> None:
+    assert kvctl(*DRY_RUN, "-q", stdin=None) == (0, SCHEMA, "")
 
 
 @pytest.mark.parametrize(
     ("file", "stdin"), [("nosuch", b""), ("-", None), ("-", b"\x1f\x8bcorrupt")]
 )
-def test_unreadable_input_is_only_a_warning(file: str, stdin: bytes | None, kvctl: Command) -> None:
-    outcome = kvctl(*DRY_RUN, file, stdin=stdin)
-    assert (outcome.code, outcome.stdout) == (0, SCHEMA)
-    assert "warning: could not check" in outcome.stderr
+def test_unreadable_input_is_a_usage_error(file: str, stdin: bytes | None, kvctl: Command) -> None:
+    assert kvctl(*DRY_RUN, file, stdin=stdin).code == 2
+
+
+def test_different_rows_for_one_key_fail(kvctl: Command) -> None:
+    content = b"city,name\nOslo,al\nOslo,bo\n"
+    assert kvctl(*DRY_RUN, "-", "--key", "city", stdin=content).code == 1

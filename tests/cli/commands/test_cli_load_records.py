@@ -218,8 +218,10 @@ def test_backup_and_restore_report_their_counts(
     assert kvctl("backup", str(tmp_path / "b")).text.split()[:3] == [str(tmp_path / "b"), "2", "1"]
 
     simulated.client.increment("hits")
+    simulated.client.put("extra", "v")
     result = kvctl("-c", "demo", "restore", str(saved), "--replace", "-o", "json")
     assert (result.code, counts(result)) == (0, {"loaded": 2})
+    assert result.document["deleted"] == 1
     assert simulated.client.increment("hits").total == 8
 
     with simulated.racing("batch", lambda: simulated.stop("n2", "n3")):
@@ -249,19 +251,17 @@ def warnings(result: CommandResult) -> list[str]:
 
 
 @pytest.mark.parametrize("options", [(), ("-q", "--format", "dump")])
-def test_a_value_that_overrides_a_counter_or_a_set_is_stored_with_a_warning(
+def test_a_value_that_was_added_to_a_counter_or_a_set_is_rejected(
     kvctl: Command, simulated: SimulatedStore, options: tuple[str, ...]
 ) -> None:
-    counter, tags = COUNTER | {"value": 1}, SET | {"value": "\x1b[2J"}
-    expired = counter | {"expires_ms": 1}
-    result = load(kvctl, *options, old=expired, hits=counter, misses=counter, tags=tags)
-    assert (result.code, counts(result)) == (0, {"loaded": 3, "expired": 1})
-    stored = simulated.client.get("hits")
-    assert (stored.type, stored.value) == ("value", b"1")
-    about_counters, about_sets = warnings(result)
-    assert all(part in about_counters for part in ("2 records", "'hits'", "'1'", "'7'"))
-    assert "'tags'" in about_sets and "\x1b" not in about_sets
-    assert "kvctl incr" in result.stderr and "kvctl set add" in result.stderr
+    simulated.client.increment("hits", 7)
+    edited = {"hits": COUNTER | {"value": 1}, "tags": SET | {"value": 1}}
+    result = load(kvctl, *options, **edited)
+    assert (result.code, counts(result)) == (1, {"refused": 2})
+    assert (simulated.stored_keys(), simulated.values("hits")) == (["hits"], [b"7"])
+    assert "`--value value`" in result.stderr
+    assert load(kvctl, "--value", "value", **edited).code == 0
+    assert simulated.values("hits") == [b"1"]
 
 
 def test_a_record_that_discards_no_counter_or_set_has_only_unknown_fields(

@@ -22,7 +22,7 @@ RECORD = b'{"key": "k", "value": "v"}'
 CHECK = "check --time=0.1s --clients=1 --rate=50"
 WITH_TARGET = [
     "dump --target {url}",
-    "dump a* --target={url}",
+    "dump a: --target={url}",
     "load --target {url}",
     "load - --dry-run --target {url}",
     "bench --cleanup --target {url}",
@@ -103,7 +103,7 @@ def test_dump_still_takes_a_url_as_a_prefix(search):
             assert search("up -n 1", "").code == 0
             for seed in range(12):
                 result = search("dump {url}", f"redis://{random_login(seed)[2]}{address}")
-                assert (result.code, result.stdout, "--target" in result.stderr) == (0, b"", True)
+                assert (result.code, result.stdout, "--target" in result.stderr) == (2, b"", True)
             search("put {url}/k v", f"redis://{address}")
             found = search("dump {url}", f"redis://{address}")
             assert (len(found.lines), "--target" in found.stderr) == (1, False)

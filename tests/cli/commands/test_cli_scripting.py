@@ -289,8 +289,3 @@ def test_scan_prints_raw_keys_for_xargs(kvctl: Command, store: FakeClient) -> No
     assert "contains NUL" in outcome.stderr
     assert kvctl("scan", "c", "-0", terminal=True).text == "c\\nd\n"
     assert kvctl("scan", "-0", "-o", "json").code == 2
-
-
-@pytest.mark.parametrize("name", ["all.tsv", "ALL.CSV", "all.jsonl.zst"])
-def test_dump_warns_of_a_file_name(name: str, kvctl: Command, store: FakeClient) -> None:
-    assert "no file was written" in kvctl("dump", name).stderr

@@ -138,7 +138,7 @@ def test_load_reports_rejected_records_continues_and_exits_with_code_1(
         record_lines("a") + b"\nnonsense\n" + record_lines("down", "big") + b'{"key":"none"}\n'
         b'{"key":"both","value":"1","siblings":[{"value":"2"}]}\n'
         b'{"key":"bad","value":"!","enc":"base64"}\n' + large + b"\n" + many + b"\n"
-        b'{"key":"z","value":"1","ttl":5,"found":true}'
+        b'{"key":"z","value":"1","note":5,"found":true}'
     )
     outcome = kvctl("load", str(file))
     assert outcome.code == 1
@@ -154,7 +154,7 @@ def test_load_reports_rejected_records_continues_and_exits_with_code_1(
         f"line 9: the value has {VALUE_BYTES_MAX + 1} bytes. (at key 'k')",
     ]
     assert lines[-2].startswith("2 records loaded in") and lines[-2].endswith("8 rejected")
-    assert "unknown field 'ttl'" in lines[-1] and "found" not in lines[-1]
+    assert "unknown field 'note'" in lines[-1] and "found" not in lines[-1]
     assert store.objects.keys() == {"a", "z"}
 
     as_json = kvctl("load", "-o", "json", stdin=record_lines("a", "down"))
@@ -263,6 +263,27 @@ def test_dump_can_sort_by_key(
     monkeypatch.setattr(store, "scan", lambda *_, **__: reversed(results))
     assert [line["key"] for line in kvctl("dump").lines] == ["b", "a"]
     assert [line["key"] for line in kvctl("dump", "--sort").lines] == ["a", "b"]
+
+
+@pytest.mark.parametrize(
+    "prefix", ["all.jsonl", "ALL.CSV", "all.jsonl.zst", "./all", "{tmp}/all", "a:*", "redis://x"]
+)
+def test_a_prefix_that_was_meant_as_something_else_fails_unless_a_key_has_it(
+    prefix: str, kvctl: Command, store: FakeClient, tmp_path: Path
+) -> None:
+    prefix = prefix.format(tmp=tmp_path)
+    outcome = kvctl("dump", prefix, "--format", "csv")
+    assert (outcome.code, outcome.stdout, "hint: " in outcome.stderr) == (2, b"", True)
+    store.put(prefix, "v")
+    outcome = kvctl("dump", prefix)
+    assert (outcome.code, [line["key"] for line in outcome.lines]) == (0, [prefix])
+
+
+@pytest.mark.parametrize("prefix", ["", "user:", "/services/web", "/tmp/", "example.com"])
+def test_an_ordinary_prefix_may_match_nothing(
+    prefix: str, kvctl: Command, store: FakeClient
+) -> None:
+    assert kvctl("dump", prefix, "-q", "--format", "csv") == (0, b"key,value,enc\n", "")
 
 
 def test_a_w_above_n_is_a_usage_error_before_any_record(kvctl: Command, store: FakeClient) -> None:

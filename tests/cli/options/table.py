@@ -180,6 +180,9 @@ def _transfer_rows() -> Iterator[Row]:
         ("load --format csv --no-header", "--encoding cp437", b"k,\x82\n", "é".encode()),
     ):
         yield row(command, option, holds("k", value) if value else holds("k"), stdin=stdin)
+    yield row("load", "--ignore-ttl", holds("k", b"v"), stdin=b"key,value,ttl\nk,v,60\n")
+    repeats = b"a,value\nk,old\nk,v\n"
+    yield row("load --key a", "--allow-repeats", holds("k", b"v"), stdin=repeats)
     yield row("load", "--no-header", holds("key", b"value"), stdin=b"key,value\nk,v\n")
     yield _requests("load", "-w", "batch.put")
     yield row("load", "--in-flight 7", called("client.batch", in_flight=7))

@@ -85,7 +85,7 @@ def test_load_and_dump_round_trip_and_dry_run_prints_the_schema(
 
 
 @pytest.mark.parametrize("table", ["", "CREATE TABLE unrelated.items (id int PRIMARY KEY)"])
-def test_a_dump_by_url_warns_if_there_is_no_records_table(
+def test_a_dump_by_url_fails_if_there_is_no_records_table(
     table: str, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     target = f"{url}/unrelated"
@@ -94,9 +94,9 @@ def test_a_dump_by_url_warns_if_there_is_no_records_table(
             for statement in (client.target.missing_schema()[0], table):
                 client.target.session.execute(statement)
     outcome = Command(monkeypatch)("-c", target, "dump", "-q")
-    assert (outcome.code, outcome.stdout) == (0, b"")
+    assert (outcome.code, outcome.stdout) == (2, b"")
     problem = "has no table" if table else "does not exist"
-    assert f"warning: keyspace 'unrelated' {problem}" in outcome.stderr
+    assert f"error: keyspace 'unrelated' {problem}" in outcome.stderr
 
 
 def test_siblings_are_rejected_unless_a_merge_rule_resolves_them(

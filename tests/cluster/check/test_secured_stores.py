@@ -157,11 +157,11 @@ def test_a_redis_cluster_is_reached_through_its_second_address(certificates, com
         assert command("dump", "--sort", "--target", degraded).lines == RECORDS
 
 
-def test_dump_mentions_other_databases_unless_the_url_names_one(certificates, command, tmp_path):
+def test_dump_fails_on_several_databases_unless_the_url_names_one(certificates, command, tmp_path):
     with secured_redis(tmp_path / "redis", certificates) as url:
         with redis_client(url.replace("?cacert", "/12?cacert")) as client:
             client.set("a", 1)
         unnamed = command("dump", "--target", url)
         named = command("dump", "--target", url.replace("?cacert", "/0?cacert"))
-    assert (unnamed.code, unnamed.lines, "/12" in unnamed.stderr) == (0, [], True)
+    assert (unnamed.code, unnamed.lines, "/12" in unnamed.stderr) == (2, [], True)
     assert (named.code, "/12" in named.stderr) == (0, False)

@@ -402,8 +402,9 @@ def test_inspection_continues_while_a_node_hangs(cluster: Subject) -> None:
 def test_reads_and_inspection_create_no_keyspace(cluster: Subject, key: str) -> None:
     url = f"{cluster.selector.rpartition('/')[0]}/absent"
     absent = cluster._replace(selector=url)
-    for command in (("status",), ("ring",), ("where", key), ("gossip",), ("hints",), ("dump",)):
+    for command in (("status",), ("ring",), ("where", key), ("gossip",), ("hints",)):
         absent.ok(*command)
+    assert absent("dump").code == ExitCode.USAGE
     assert absent("get", key).code == ExitCode.NO
     assert "keyspace 'absent' does not exist" in absent.ok("ring").stderr
 

@@ -1,0 +1,67 @@
+"""The fields and columns, other than `key` and `value`, that say when a record expires.
+
+kvctl's own `expires_ms` is an absolute time. A field such as `ttl` has an unknown unit and start,
+so its record is rejected instead of being stored forever.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from kvctl.transfer.formats.reader_types import (
+    LoadedRecord,
+    RefusedRecordError,
+    normalize_name,
+    quote_text,
+)
+from kvctl_node.causality.expiry import EXPIRES_MS_MAX
+from kvctl_node.config.parsing import is_integer
+
+EXPIRES_MS = "expires_ms"
+IGNORE_TTL_HINT = "pass --ignore-ttl to store such records permanently"
+_NAME = re.compile(r"(?:p?ttl|expir(?:es?|y|ation))[_-]?(?:at|in|time|m?s|secs?|seconds|millis)?")
+_NEVER = ("", "0", "-1", "false", "never", "none", "null")
+"""The ways in which other stores say that a key does not expire."""
+
+
+def is_expiry_field(name: str) -> bool:
+    """Return True for `expires_ms`, `ttl` and similar names."""
+    return bool(_NAME.fullmatch(normalize_name(name)))
+
+
+def read_expiry(key: str, fields: Mapping[str, str], *, ignore_ttl: bool) -> tuple[int, ...]:
+    """Return a record's `expires_ms`, given the text of its expiry fields, or () if it has none.
+
+    Raise `RefusedRecordError` if that time is invalid, or if only another field gives an expiry.
+    """
+    for name, text in fields.items():
+        if normalize_name(name) == EXPIRES_MS and text.strip():
+            digits = text.strip().removesuffix(".0")  # pandas writes a column with gaps as floats.
+            if not is_integer(digits) or not 0 < int(digits) <= EXPIRES_MS_MAX:
+                raise invalid_expiry(key, quote_text(text))
+            return (int(digits),)
+    for name, text in fields.items():
+        if not ignore_ttl and text.strip().removesuffix(".0").lower() not in _NEVER:
+            raise RefusedRecordError(
+                key,
+                f"cannot tell when the record expires from its field {quote_text(name)}",
+                f"replace the field with `{EXPIRES_MS}`, a Unix time in milliseconds, or "
+                f"{IGNORE_TTL_HINT}",
+            )
+    return ()
+
+
+def with_expiry(record: LoadedRecord, expiry: tuple[int, ...]) -> LoadedRecord:
+    """Apply the result of `read_expiry` to each of a record's values."""
+    times = (None if value is None else time for time in expiry for value in record.versions)
+    return record._replace(expires_ms=tuple(times))
+
+
+def invalid_expiry(key: str, given: object) -> RefusedRecordError:
+    """Return the error for an `expires_ms` that is not a valid time."""
+    return RefusedRecordError(
+        key,
+        f"`{EXPIRES_MS}` must be between 1 and {EXPIRES_MS_MAX}, not {given}",
+        "use a Unix time in milliseconds, or omit the field to store the value permanently",
+    )

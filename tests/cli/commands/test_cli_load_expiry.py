@@ -1,0 +1,71 @@
+"""Tests that `load` never stores a record permanently if the input says that it expires."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cli.cli_run import Command
+from tests.support.simulated_store import SimulatedStore
+
+LATER_MS = 4102444800000
+WITH_TTL = {
+    "JSON": b'{"key":"a","value":"1","ttl":60}{"key":"b","value":"2","ttl":null}',
+    "another name": b'{"key":"a","value":"1","expiresAt":"noon"}{"key":"b","value":"2"}',
+    "CSV": b"key,value,TTL\na,1,60\nb,2,-1\n",
+    "pandas": b'{"columns":["key","value","ttl"],"data":[["a","1",60],["b","2",0]]}',
+    "etcd": b'{"header":{"revision":4},"kvs":[{"key":"YQ==","value":"MQ==","lease":7587},'
+    b'{"key":"Yg==","value":"Mg==","lease":"0"}]}',
+}
+
+
+def expiry_times(simulated: SimulatedStore) -> dict[str, int | None]:
+    return {result.text: result.siblings[0].expires_ms for result in simulated.client.scan()}
+
+
+@pytest.mark.parametrize("content", WITH_TTL.values(), ids=WITH_TTL)
+def test_a_ttl_is_rejected_unless_it_is_ignored(
+    content: bytes, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    outcome = kvctl("load", stdin=content)
+    assert (outcome.code, expiry_times(simulated)) == (1, {"b": None})
+    assert "--ignore-ttl" in outcome.stderr
+    outcome = kvctl("load", "-q", "--ignore-ttl", stdin=content)
+    assert (outcome.code, outcome.stderr) == (0, "")
+    assert expiry_times(simulated) == {"a": None, "b": None}
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"key,value,expires_ms\na,1,%d\nb,2,\nc,3,5\n",
+        b"key,value,enc,ttl,expires_ms\na,MQ==,base64,60,%d.0\nb,2,utf-8\n",
+        b'{"key":"a","value":"1","ttl":60,"expires_ms":%d}{"key":"b","value":"2"}',
+        b'{"columns":["key","value","expires_ms"],"data":[["a","1",%d],["b","2",null]]}',
+    ],
+)
+def test_expires_ms_applies_in_every_format(
+    content: bytes, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    assert kvctl("load", stdin=content % LATER_MS).code == 0
+    assert expiry_times(simulated) == {"a": LATER_MS, "b": None}
+    assert simulated.values("a") == [b"1"]
+
+
+@pytest.mark.parametrize("cell", [b"soon", b"0", b"4.1E+12", b"9" * 30])
+def test_an_invalid_expiry_cell_is_rejected(
+    cell: bytes, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    outcome = kvctl("load", stdin=b"key,value,expires_ms\na,1,%b\n" % cell)
+    assert (outcome.code, simulated.stored_keys()) == (1, [])
+
+
+@pytest.mark.parametrize("option", ["--key=key", "--value=value", "--key-template={key}"])
+@pytest.mark.parametrize(
+    "content",
+    [b"key,value,ttl,expires_ms\na,1,60,5\n", b'{"key":"a","value":"1","ttl":60,"expires_ms":5}'],
+)
+def test_with_chosen_fields_the_others_are_data(
+    content: bytes, option: str, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    outcome = kvctl("load", "-q", option, stdin=content)
+    assert (outcome.code, outcome.stderr, expiry_times(simulated)) == (0, "", {"a": None})
