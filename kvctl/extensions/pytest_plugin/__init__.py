@@ -7,10 +7,11 @@
         assert client.get("k").value == b"v"
 
     def test_put(kvctl_client):                      # a shared cluster, reset before each test
-        kvctl_client.put("k", b"v")
+        kvctl.connect().put("k", b"v")               # the application reaches it too
+        assert kvctl_client.get("k").found
 
-    def test_my_application(kvctl_env):              # the environment points at the test cluster
-        kvctl.connect().put("k", b"v")
+    def test_my_application(kvctl_env):              # the environment points at its gateways
+        redis.from_url(os.environ["REDIS_URL"]).set("k", "v")
 
     def test_no_addition_is_lost(kvctl_check):
         kvctl_check("set", faults="kill,partition", time="20s")
@@ -19,12 +20,13 @@
 * `shared_clusters`: resets the shared clusters between tests.
 * `baseline`: the members, settings and gateways that a reset restores.
 * `fixture_uses`: detects which clusters a test obtains.
+* `selection`: points `kvctl.connect()` and child commands at the first of them.
 * `options`: the command-line options and configuration settings.
 * `assert_rewriting`: keeps pytest from recompiling kvctl's modules.
 * `checks`: implements `kvctl_check`.
 * `environment`: implements `kvctl_env`.
 * `failure_report`: adds requests, gateway errors, faults and events to a failed test's report.
-* `simulation_report`: shows the notes of `kvctl.simulate`, and shortens its captured output.
+* `simulation_report`: shows the coverage of `kvctl.simulate`, and shortens its captured output.
 * `simulation_setup`: records what the fixtures of a simulated test write to the real Redis server.
 
 pytest loads every installed plugin in every project, so the rest of kvctl is not imported until a
@@ -81,9 +83,23 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[_USES] = FixtureUses(config.stash[SHARED])
 
 
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Reset the shared clusters that the test declares, before any of its fixtures are set up."""
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
+    """Provide the test's cluster before its other fixtures, which may connect to it."""
     item.config.stash[_USES].begin_test()
+    if not isinstance(item, pytest.Function) or not (name := _declared_cluster_fixture(item)):
+        return (yield)
+    declared = item.fixturenames
+    item.fixturenames = [name, *declared]  # pytest sets them up in this order.
+    try:
+        return (yield)
+    finally:
+        item.fixturenames = declared
+
+
+@pytest.hookimpl(specname="pytest_runtest_setup")
+def pytest_runtest_setup_resets(item: pytest.Item) -> None:
+    """Reset the shared clusters that the test declares, unless a mark has skipped the test."""
     item.config.stash[SHARED].begin_test(getattr(item, "fixturenames", ()))
 
 
@@ -92,9 +108,15 @@ def pytest_runtest_call(item: pytest.Item) -> None:
     item.config.stash[SHARED].is_in_body = True
 
 
-def pytest_runtest_teardown(item: pytest.Item) -> None:
-    """Stop applying `kvctl_env` on demand."""
-    item.config.stash[_USES].on_use = None
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
+    """Stop applying `kvctl_env` on demand, and deselect the cluster after the last teardown."""
+    uses = item.config.stash[_USES]
+    uses.on_use = None
+    try:
+        return (yield)
+    finally:
+        uses.selection.end_test()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -104,7 +126,7 @@ def pytest_fixture_setup(
     """Record that a fixture may modify the shared clusters, or that it provides a cluster."""
     shared, uses = request.config.stash[SHARED], request.config.stash[_USES]
     shared.begin_fixture(request, fixturedef.argnames)
-    with uses.setting_up(fixturedef, request):
+    with uses.setting_up(fixturedef, request), uses.selection.setting_up(request):
         value = yield
     shared.end_fixture(request)
     if _cluster_fixture_of(fixturedef) == fixturedef.argname:
@@ -159,6 +181,7 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
         def start(*args: Any, **arguments: Any) -> Cluster:
             arguments = options.with_common_options(request.config, arguments)
             started.append(running.enter_context(kvctl.Cluster(*args, **arguments)))
+            request.config.stash[_USES].selection.select(started[-1])
             return started[-1]
 
         yield start
@@ -183,7 +206,7 @@ def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
 
     config, uses = request.config, request.config.stash[_USES]
     uses.on_use = None
-    name = _declared_cluster_fixture(request)
+    name = _declared_cluster_fixture(request.node)
     if name is None and uses.clusters:
         cluster = next(iter(uses.clusters))
     else:
@@ -204,7 +227,7 @@ def _kvctl_env_first(request: pytest.FixtureRequest) -> None:
     uses, is_automatic = request.config.stash[_USES], options.is_on(request.config, "env")
     if not is_automatic and "kvctl_env" not in request.fixturenames:
         return
-    name = _declared_cluster_fixture(request)
+    name = _declared_cluster_fixture(request.node)
     if name not in (None, "kvctl_cluster"):
         request.config.stash[SHARED].prepare(request.getfixturevalue(name))
     if name or uses.clusters or "kvctl_env" in request.fixturenames:
@@ -213,13 +236,14 @@ def _kvctl_env_first(request: pytest.FixtureRequest) -> None:
         uses.on_use = partial(request.getfixturevalue, "kvctl_env")
 
 
-def _declared_cluster_fixture(request: pytest.FixtureRequest) -> str | None:
+def _declared_cluster_fixture(item: pytest.Item) -> str | None:
     """Return the name of the first cluster fixture that the test declares, if any."""
     # pytest has no public way to look up a fixture's definition before the fixture is set up.
-    info = getattr(request.node, "_fixtureinfo", None)
-    definitions = info.name2fixturedefs if info else {}
-    for name in getattr(request.node, "fixturenames", ()):
-        for definition in reversed(definitions.get(name, ())):
+    info = getattr(item, "_fixtureinfo", None)
+    if info is None:
+        return None
+    for name in info.names_closure:
+        for definition in reversed(info.name2fixturedefs.get(name, ())):
             if provider := _cluster_fixture_of(definition):
                 return provider
     return None

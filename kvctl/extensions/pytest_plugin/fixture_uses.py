@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from kvctl.extensions.pytest_plugin.selection import Selection
 from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class FixtureUses:
-    """A tracker that prepares each cluster when the current test first obtains it."""
+    """A tracker that prepares each cluster that the current test obtains, and selects the first."""
 
     def __init__(self, shared: SharedClusters) -> None:
         self.clusters: dict[Cluster, str] = {}
@@ -29,6 +30,7 @@ class FixtureUses:
         """When the current test first obtained each cluster, on the clients' monotonic clock."""
         self.on_use: Callable[[], object] | None = None
         """Called once, when the current test next obtains a cluster."""
+        self.selection = Selection()
         self._shared = shared
         self._setting_up: list[tuple[pytest.FixtureDef[Any], pytest.FixtureRequest]] = []
         self._held: dict[pytest.FixtureDef[Any], dict[Cluster, str]] = {}
@@ -69,6 +71,7 @@ class FixtureUses:
             if not getattr(fixture.func, "__module__", "").startswith(__package__)
         }
         self._shared.obtain(cluster, [*borrowers.values()])
+        self.selection.select(cluster)  # The reset may have given it a new home.
         for fixture, request in borrowers.items():
             self._hold(fixture, request, cluster, name)
         on_use, self.on_use = self.on_use, None

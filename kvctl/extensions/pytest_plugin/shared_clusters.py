@@ -27,7 +27,7 @@ class _Usage:
     is_prepared: bool = False
     """Whether the current test uses the cluster, and the faults of earlier tests are gone."""
     is_fresh: bool = False
-    """Whether the cluster was reset for this test, and has not been passed to a fixture since."""
+    """Whether the cluster was created or reset for this test, and no fixture has had it since."""
     is_erased: bool = False
     """Whether all of the cluster's data and faults come from the current test."""
     keeps_config: bool = False
@@ -57,7 +57,7 @@ class SharedClusters:
 
     def add(self, cluster: Cluster, *, is_empty: bool = False) -> None:
         """Track a cluster that has just started."""
-        self._usage[cluster] = _Usage(is_new=True, is_erased=is_empty)
+        self._usage[cluster] = _Usage(is_new=True, is_fresh=is_empty, is_erased=is_empty)
 
     def obtain(self, cluster: Cluster, borrowers: Sequence[pytest.FixtureRequest]) -> None:
         """Prepare a cluster that was obtained while the `borrowers` were being set up."""

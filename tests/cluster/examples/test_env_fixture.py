@@ -1,4 +1,4 @@
-"""Tests that `kvctl_env` and its ini setting point an application at the test cluster."""
+"""Tests that the fixtures point an application at the test cluster."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import kvctl
 from tests.cluster.examples.test_user_projects import Project
 
 CONFTEST = """
@@ -45,7 +46,8 @@ def test_every_interface_reaches_the_test_cluster(app, kvctl_client, kvctl_env):
         "KVCTL_HOME", "KVCTL_CLUSTER", "REDIS_URL", "KVCTL_HTTP_URL", "KVCTL_HTTP_TOKEN"
     }
 
-def test_other_tests_keep_their_environment(kvctl_proc, kvctl_client, untouched):
+def test_other_tests_keep_their_redis_url(kvctl_proc, kvctl_client):
+    assert os.environ["REDIS_URL"] == "inherited"
     kvctl_client.put("left behind", "x")
     assert kvctl_proc.gateway().running  # psutil takes a pid of None for this process
     gateway = psutil.Process(kvctl_proc.gateway().pid)
@@ -117,6 +119,63 @@ def test_no_cluster(untouched):
 def test_a_failure_is_reported(request):
     assert not request.getfixturevalue("other_proc")
 """
+WITHOUT_ENV = """
+import os, subprocess, sys
+import kvctl, pytest
+
+def write(key):
+    with kvctl.connect() as client:
+        client.put(key, "test")
+
+@pytest.fixture(scope="module")
+def module_app():
+    with kvctl.connect() as client:
+        client.put("real", "test")
+        yield client
+
+@pytest.fixture
+def writes_at_teardown():
+    yield
+    write("real")
+
+def test_client(module_app, writes_at_teardown, app, other_client, other_proc):
+    module_app.put("module", "test")
+    subprocess.run([sys.executable, "-m", "kvctl", "put", "real", "child"], check=True)
+    assert {found.key for found in other_client.scan()} >= {b"module", b"seed", b"real"}
+    assert os.environ["REDIS_URL"] == "inherited"
+    assert not other_proc.gateway().running
+
+def test_no_cluster(untouched):
+    pass
+
+def test_cached_cluster(request):
+    cluster = request.getfixturevalue("other_proc")
+    write("real")
+    assert cluster.client().get("real").found
+
+def test_first_cluster_of_a_factory(kvctl_cluster_factory):
+    first, _ = kvctl_cluster_factory(nodes=1), kvctl_cluster_factory(nodes=1)
+    write("real")
+    assert first.client().get("real").found
+
+class TestOwnHome:
+    @pytest.fixture(scope="class", autouse=True)
+    @classmethod
+    def own_home(cls):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("KVCTL_HOME", "own")
+            yield
+
+    def test_cluster_takes_precedence(self, other_client):
+        write("real")
+        assert other_client.get("real").found
+
+    def test_no_cluster(self):
+        assert os.environ["KVCTL_HOME"] == "own"
+
+def test_no_cluster_afterward(untouched):
+    pass
+"""
 
 
 @pytest.fixture
@@ -126,6 +185,22 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     project = Project(tmp_path)
     project.write("tests/conftest.py", CONFTEST)
     return project
+
+
+@pytest.mark.slow
+def test_an_application_reaches_the_test_cluster_and_not_the_everyday_one(
+    project: Project, tmp_path: Path
+) -> None:
+    project.write("tests/test_app.py", WITHOUT_ENV)
+    with kvctl.Cluster(name="default", home=tmp_path / "home", nodes=1) as everyday:
+        try:
+            with everyday.client() as client:
+                client.put("real", "data")
+                code, output = project.pytest()
+                assert [(found.key, found.value) for found in client.scan()] == [(b"real", b"data")]
+        finally:
+            everyday.down(purge=True)
+    assert code == 0, output
 
 
 @pytest.mark.long

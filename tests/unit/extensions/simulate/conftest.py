@@ -2,14 +2,14 @@
 
 import pytest
 
-from kvctl.extensions.simulate.notes import collected_notes
+from kvctl.extensions.simulate.notes import collected_coverage, collected_notes
 from tests.support.ports import free_ports
 
 
 @pytest.fixture(autouse=True)
 def unlisted_notes():
-    """Keep the notes that these tests provoke out of pytest's summary."""
-    with collected_notes():
+    """Keep the notes and the coverage of these tests out of pytest's summary."""
+    with collected_notes(), collected_coverage():
         yield
 
 

@@ -1,0 +1,67 @@
+"""The selection of a test's cluster, so that the application never reaches the everyday one."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from kvctl.api import Cluster
+
+
+class Selection:
+    """The values of `KVCTL_HOME` and `KVCTL_CLUSTER` while one test runs."""
+
+    def __init__(self) -> None:
+        self._selected: dict[str, str] = {}
+        self._outside: dict[str, str | None] = {}
+        """The values to restore after the test."""
+
+    def select(self, cluster: Cluster) -> None:
+        """Point the variables at `cluster`, unless the test has already obtained another."""
+        if not self._selected:
+            self._selected = {"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name}
+            self._outside = {name: os.environ.get(name) for name in self._selected}
+            os.environ.update(self._selected)
+
+    def end_test(self) -> None:
+        """Restore the variables, except those that a fixture's teardown has already restored."""
+        self._adopt_changes()
+        _assign(self._outside)
+        self._selected, self._outside = {}, {}
+
+    @contextmanager
+    def setting_up(self, request: pytest.FixtureRequest) -> Iterator[None]:
+        """Apply the values that a wider-scoped fixture sets only to the tests without a cluster."""
+        if request.scope == "function":
+            yield
+            return
+        before = dict(self._outside)
+        replaced: dict[str, str | None] = {}
+
+        def restore() -> None:
+            _assign(replaced)  # The fixture's own teardown has restored the selected values.
+            self._adopt_changes()
+
+        request.addfinalizer(restore)
+        yield
+        replaced.update({name: before.get(name) for name in self._adopt_changes()})
+
+    def _adopt_changes(self) -> list[str]:
+        """Postpone any changes of the variables until after the test, and return their names."""
+        changed = [name for name, value in self._selected.items() if os.environ.get(name) != value]
+        self._outside.update({name: os.environ.get(name) for name in changed})
+        os.environ.update(self._selected)
+        return changed
+
+
+def _assign(variables: Mapping[str, str | None]) -> None:
+    for name, value in variables.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
