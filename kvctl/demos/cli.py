@@ -133,9 +133,9 @@ def run_file(
     """Run a scenario file.
 
     The scenario runs on a temporary cluster unless you select an existing one with -c. The exit
-    code is 0 if all checks pass, 1 if a check fails, and 7 if the run is inconclusive. See
-    `kvctl help scenarios` for the file format. A scenario can run any program, even with --lab, so
-    read it first.
+    code is 0 if all checks pass, 1 if a check or the cleanup fails, and 7 if the run is
+    inconclusive. See `kvctl help scenarios` for the file format. A scenario can run any program,
+    even with --lab, so read it first.
 
     Examples:
       kvctl demo partition --show > mine.toml
@@ -143,7 +143,7 @@ def run_file(
       kvctl run mine.toml --dashboard
       kvctl run mine.toml -o json | jq -r .verdict
     """
-    scenario = load_scenario(file, runs_cleanup=run.options.cluster is not None, warn=run.out.warn)
+    scenario = load_scenario(file, runs_cleanup=run.options.cluster is not None)
     if dashboard:
         check_terminal()
     return _run_scenario(

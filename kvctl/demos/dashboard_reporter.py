@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from itertools import pairwise, takewhile
 
-from msgspec.structs import replace
 from rich.text import Text
 from textual.app import App
 
@@ -22,7 +21,13 @@ from kvctl.dashboard.widgets.narration_pane import Narration, Subject
 from kvctl.demos.cluster_fixture import ClusterFixture
 from kvctl.demos.command_executor import CommandResult, run_in_subprocess
 from kvctl.demos.dashboard_views import COMMAND_VIEWS, VIEW_PAGES
-from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, check_label, explain_failure
+from kvctl.demos.runner import (
+    ScenarioReporter,
+    ScenarioRunner,
+    check_label,
+    explain_failure,
+    with_cleanup,
+)
 from kvctl.demos.scenario import Scenario
 from kvctl.demos.step_commands import injects_fault
 from kvctl.paths import open_cluster
@@ -234,4 +239,4 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
         failures = runner.clean_up() if fixture.needs_cleanup else []
         for failure in failures:
             out.warn(failure.message)
-    return replace(result, cleanup_failures=failures)
+    return with_cleanup(result, failures)

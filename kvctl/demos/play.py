@@ -8,8 +8,6 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial
 
-from msgspec.structs import replace
-
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.demos.cluster_fixture import (
     ClusterFixture,
@@ -20,7 +18,7 @@ from kvctl.demos.cluster_fixture import (
 )
 from kvctl.demos.command_executor import run_on_cluster
 from kvctl.demos.console_reporter import ConsoleReporter
-from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
+from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, with_cleanup
 from kvctl.demos.scenario import Scenario
 from kvctl.schemas.demos import Result
 from kvctl.terminal.output import Output
@@ -119,7 +117,8 @@ def _run_on_console(
         failures = runner.clean_up() if needs_cleanup else []
         for failure in failures:
             out.warn(failure.message)
+    result = with_cleanup(result, failures)
     if not out.is_json:
         interactive = by_step or (out.is_terminal and sys.stdin.isatty())
         reporter.print_verdict(result, runner.conclusion(), scenario.quiz, interactive=interactive)
-    return replace(result, cleanup_failures=failures)
+    return result

@@ -20,6 +20,8 @@ from contextlib import nullcontext
 from functools import partial
 from itertools import takewhile
 
+from msgspec.structs import replace
+
 from kvctl.demos.bench_checks import data_warnings
 from kvctl.demos.child_process import describe_timeout
 from kvctl.demos.command_executor import (
@@ -162,7 +164,7 @@ class ScenarioRunner:
         )
 
     def conclusion(self) -> str:
-        """Return the conclusion with its variables expanded, or "" if the scenario did not pass."""
+        """Return the conclusion with its variables expanded, or "" unless every check passed."""
         holds = self._verdict()[0] is Verdict.HOLDS
         return self._variables.expand(self._scenario.conclusion) if holds else ""
 
@@ -188,6 +190,9 @@ class ScenarioRunner:
             self._reporter.on_command(shell_join("kvctl", *arguments), 0.0)
             if stdin:
                 self._reporter.on_notes([input_note(stdin)])
+            if _has_nothing_to_heal(arguments, result):
+                self._reporter.on_notes(["that fault has already ended"])
+                continue
             self._show(result, arguments, None)
             if problem := _cleanup_problem(step, arguments, result):
                 failures.append(CleanupFailure(self._shell_command(arguments), problem))
@@ -454,6 +459,20 @@ def _describe_action(step: Step) -> str:
         return f"sleeping for {pause}"
     verb = "sampling" if step.sample else "stopping" if step.stop else "waiting for"
     return f"{verb} `{step.workload}`" + (f" after {pause}" if step.sleep else "")
+
+
+def with_cleanup(result: Result, failures: list[CleanupFailure]) -> Result:
+    """Add the failures of the cleanup to a result. They fail a run that has otherwise passed."""
+    if failures and result.verdict is Verdict.HOLDS:
+        reason = f"{result.reason}, but the {failures[0].message}"
+        result = replace(result, verdict=Verdict.NO, reason=reason)
+    return replace(result, cleanup_failures=failures)
+
+
+def _has_nothing_to_heal(arguments: Sequence[str], result: CommandResult) -> bool:
+    """Return True if `heal ID` was rejected because that fault is no longer active."""
+    names_a_fault = arguments[0] == "heal" and any(map(_FAULT_ID.fullmatch, arguments))
+    return names_a_fault and result.code == ExitCode.USAGE and "unknown fault" in result.stderr
 
 
 def _cleanup_problem(step: Step, arguments: Sequence[str], result: CommandResult) -> str:

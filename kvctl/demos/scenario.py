@@ -221,16 +221,10 @@ def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Pat
     return msgspec.structs.replace(scenario, name=name or source, directory=str(folder.absolute()))
 
 
-def load_scenario(
-    path: Path,
-    *,
-    runs_cleanup: bool = False,
-    warn: Callable[[str, str], None] = lambda message, hint: None,
-) -> Scenario:
+def load_scenario(path: Path, *, runs_cleanup: bool = False) -> Scenario:
     """Load a scenario file. Raise `ScenarioError` if it is unreadable or invalid.
 
-    Set `runs_cleanup` if the `[[finally]]` steps will run. `warn` receives a message and a hint for
-    each step that contains shell syntax or a field without effect.
+    Set `runs_cleanup` if the `[[finally]]` steps will run.
     """
     try:
         with path.open("rb") as file:
@@ -248,36 +242,20 @@ def load_scenario(
     name = escape_unprintable(path.stem)
     scenario = parse_scenario(text, source=str(path), name=name, folder=path.parent)
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
-        _warn_of_shell_syntax(section, steps, text, str(path), warn)
+        _check_steps(section, steps, text, str(path), _check_shell_syntax)
         _check_steps(section, steps, text, str(path), _check_options)
         if section == "step" or runs_cleanup:
             _check_steps(section, steps, text, str(path), _check_ends)
-    _warn_of_cleanup_checks(scenario.finally_, text, str(path), warn)
     return scenario
 
 
-def _warn_of_cleanup_checks(
-    steps: list[Step], text: str, source: str, warn: Callable[[str, str], None]
-) -> None:
-    for index, step in enumerate(steps):
-        for field in step.fields_set("check", "require", "within"):
-            warn(
-                f"{source}, {_step_location('finally', index, text)}: "
-                f"`{field}` has no effect in [[finally]]",
-                "move it to a [[step]]; cleanup runs only with -c, and never affects the verdict",
-            )
-
-
-def _warn_of_shell_syntax(
-    section: str, steps: list[Step], text: str, source: str, warn: Callable[[str, str], None]
-) -> None:
-    for index, step in enumerate(steps):
-        if operator := find_shell_operator(step.run):
-            warn(
-                f"{source}, {_step_location(section, index, text)}: {operator!r} is passed to the "
-                "command as text, because steps do not run in a shell",
-                f"{SHELL_HINT}, or quote the argument if you mean the text",
-            )
+def _check_shell_syntax(step: Step) -> None:
+    """Raise `ConfigError` if the step has a shell operator, which its command would get as text."""
+    if operator := find_shell_operator(step.run):
+        raise ConfigError(
+            f"unexpected {operator!r}: steps do not run in a shell",
+            hint=f"{SHELL_HINT}, or quote the argument if you mean the text",
+        )
 
 
 def _check_config_is_alone(text: str) -> None:

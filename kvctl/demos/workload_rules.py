@@ -90,10 +90,12 @@ class WorkloadRules:
 
 
 def check_cleanup_step(step: Step) -> None:
-    """Raise `ConfigError` if a `[[finally]]` step sleeps or uses a workload."""
-    fields = ("background", "ready", "sample", "since", "stop", "wait")
+    """Raise `ConfigError` if a `[[finally]]` step has a field that cleanup would ignore."""
+    fields: tuple[str, ...] = ("background", "ready", "sample", "since", "stop", "wait")
     _reject(step, fields, "in [[finally]]", "remove it; every workload is stopped before cleanup")
     _reject(step, ("sleep",), "in [[finally]]", "wait for a condition with `kvctl wait`")
+    fields = ("check", "require", "within", "let", "save_context", "engine")
+    _reject(step, fields, "in [[finally]]", "move it to a [[step]]; cleanup runs only with -c")
 
 
 def _check_since(step: Step) -> None:

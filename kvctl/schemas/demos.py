@@ -69,4 +69,4 @@ class Result(msgspec.Struct, frozen=True):
     seconds: float
     """Elapsed time in seconds."""
     cleanup_failures: list[CleanupFailure] = []
-    """Cleanup commands that failed, which do not affect the verdict. Only `-c` runs any."""
+    """Cleanup commands that failed. With any, the verdict is never `holds`. Only `-c` runs any."""

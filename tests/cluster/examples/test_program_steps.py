@@ -73,16 +73,23 @@ def test_a_missing_program_does_not_have_the_expected_exit_code(
     assert run(three_nodes, write_scenario(tmp_path, step("exec -- ./missing", exit=2))).code == 7
 
 
-def test_failed_cleanup_is_listed_and_keeps_the_verdict(
-    three_nodes: Cluster, tmp_path: Path
-) -> None:
+def test_failed_cleanup_is_listed_and_fails_the_run(three_nodes: Cluster, tmp_path: Path) -> None:
     path = write_scenario(tmp_path, step("version", exit=0), cleanup=["start n9", "heal"])
     arguments = ["run", str(path), "-c", three_nodes.name, "-o", "json"]
     result = run_in_process(three_nodes.name, arguments, b"")
-    assert result.code == 0
+    assert (result.code, result.document(arguments)["verdict"]) == (1, "no")
     assert result.document(arguments)["cleanup_failures"] == [
         {"command": f"kvctl -c {three_nodes.name} start n9", "problem": "exited with code 2"}
     ]
+
+
+@pytest.mark.parametrize(("cleanup", "code"), [("heal $fault", 0), ("heal n1", 1)])
+def test_healing_a_fault_that_has_ended_is_no_failed_cleanup(
+    three_nodes: Cluster, tmp_path: Path, cleanup: str, code: int
+) -> None:
+    fault = step("link n1>n2 --delay 1ms -o json", exit=0, let={"fault": "id"})
+    result = run(three_nodes, write_scenario(tmp_path, fault, step("heal"), cleanup=[cleanup]))
+    assert (result.code, "cleanup command" in result.stderr) == (code, code == 1)
 
 
 def test_a_variable_reaches_a_script_as_data(three_nodes: Cluster, tmp_path: Path) -> None:

@@ -65,15 +65,24 @@ def test_endless_cleanup_is_rejected_only_if_it_would_run(tmp_path: Path) -> Non
     assert result.code == 2 and "finally 1" in result.stderr
 
 
-@pytest.mark.parametrize("field", ["check", "require", "within"])
-def test_a_field_that_cleanup_ignores_causes_a_warning(tmp_path: Path, field: str) -> None:
-    value = "'1s'" if field == "within" else "[{claim='false', value='exit', equals=9}]"
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        ("check", "[{claim='false', value='exit', equals=9}]"),
+        ("require", "[{claim='false', value='exit', equals=9}]"),
+        ("within", "'1s'"),
+        ("let", "{code='exit'}"),
+        ("engine", "'cassandra'"),
+    ],
+)
+def test_a_field_that_cleanup_would_ignore_is_rejected(
+    tmp_path: Path, field: str, value: str
+) -> None:
     path = write_scenario(tmp_path, step("get k", exit=1, within="1s"), cleanup=["heal"])
     path.write_text(f"{path.read_text()}\n{field} = {value}")
-    warn = Mock()
-    load_scenario(path, warn=warn)
-    [warning] = warn.mock_calls
-    assert f"finally 1 (line 7): `{field}` has no effect" in warning.args[0]
+    result = run_in_lab(path)
+    assert (result.code, result.stdout) == (2, b"")
+    assert f"finally 1 (line 7): `{field}` cannot be used" in result.stderr
 
 
 def test_a_command_that_could_block_forever_gets_a_timeout(tmp_path: Path) -> None:
@@ -178,8 +187,9 @@ def test_only_unquoted_shell_syntax_is_found(line: str, operator: str | None) ->
     assert find_shell_operator(f"kvctl {line}") == operator
 
 
-def test_shell_syntax_warns_and_keeps_its_meaning(tmp_path: Path) -> None:
+def test_shell_syntax_is_rejected_before_anything_runs_unless_it_is_quoted(tmp_path: Path) -> None:
     read = step("get k", check=[{"claim": "text", "value": "stdout", "contains": "<photo.jpg"}])
+    assert run_in_lab(write_scenario(tmp_path, step("put k '<photo.jpg'"), read)).code == 0
     result = run_in_lab(write_scenario(tmp_path, step("put k <photo.jpg"), read))
-    assert result.code == 0
+    assert (result.code, result.stdout) == (2, b"")
     assert "step 1 (line 3)" in result.stderr and "exec -- sh -c" in result.stderr
