@@ -8,8 +8,8 @@ a *link* is late. A *node* is late if its disk is slow, or if both of these hold
 * More observers find some other node prompt. In a cluster that is slow everywhere, or that has
   only two responding nodes, no node is to blame.
 
-A disk is slow if its commits make the node late by themselves, or if they can explain a late
-round trip to or from the node. Its peers relay the duration if the node misses the poll.
+`membership.pace.disk_pace` decides whether a disk is slow. Its peers relay the duration of its
+commits if the node misses the poll.
 
 The node itself need not respond, since a stalled commit often makes it miss a poll. For the same
 reason, a link is blamed only if both of its ends respond. An observer that reports no pace, such as
@@ -29,16 +29,8 @@ from msgspec.structs import replace
 from kvctl.engine.reports import ClusterStatus, NodeStatus, snapshots_of
 from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import describe_state, natural_order, summarize_list
-from kvctl_node.membership.pace import (
-    COMMITS_PER_WRITE,
-    LATE_LABELS,
-    QUEUED_COMMITS_MAX,
-    Pace,
-    next_pace,
-)
-from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
-from kvctl_node.protocol.peer_messages import Lag
+from kvctl.text.node_names import natural_order, summarize_list
+from kvctl_node.membership.pace import LATE_LABELS, Pace, disk_pace
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
 
 
@@ -53,29 +45,11 @@ class LateNode(NamedTuple):
 
 
 class Lateness(NamedTuple):
-    """The late nodes, the late links between the other nodes, and the nodes that lag."""
+    """The late nodes, and the late links between the other nodes."""
 
     nodes: Mapping[str, LateNode]
     links: Mapping[tuple[str, str], int]
     """The longer of the two ends' round trips, in milliseconds."""
-    bypassable: frozenset[str]
-    """The nodes that a peer may bypass (`kvctl_node.membership.bypass`)."""
-    catching_up: frozenset[str]
-    """The other nodes that may lack writes because of a bypass."""
-
-    @property
-    def slow_nodes(self) -> SlowNodes:
-        """The slow nodes, as a prompt coordinator knows them."""
-        names = (*self.nodes, *self.bypassable, *self.catching_up)
-        return SlowNodes({name: self._slowness(name) for name in names})
-
-    def _slowness(self, name: str) -> Slowness:
-        if name in self.bypassable:
-            return Slowness(Pace.TOO_LATE, Lag.STRAGGLER)
-        return Slowness(
-            self.nodes[name].pace if name in self.nodes else Pace.PROMPT,
-            Lag.CATCHING_UP if name in self.catching_up else Lag.NONE,
-        )
 
 
 def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int) -> Lateness:
@@ -95,16 +69,8 @@ def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
             pace = Pace.TOO_LATE if is_too_late else Pace.LATE
             nodes.setdefault(name, LateNode(pace, median_low(late.values()), tuple(late)))
     in_order = {name: nodes[name] for name in sorted(nodes, key=natural_order)}
-    lags = {
-        (name, report.lag)
-        for name, by_observer in reports.items()
-        for report in by_observer.values()
-        if report.lag
-    }
-    bypassable = frozenset(name for name, lag in lags if lag == Lag.STRAGGLER.label)
-    catching_up = frozenset(name for name, _ in lags) - bypassable
     links = _find_late_links(reports, snapshots.keys() - nodes.keys())
-    return Lateness(in_order, links, bypassable, catching_up)
+    return Lateness(in_order, links)
 
 
 def _find_slow_disks(
@@ -122,9 +88,9 @@ def _find_slow_disks(
             late_round_trips_ms[observer].append(round_trip_ms)
     nodes = {}
     for name, commit_ms in commits_ms.items():
-        pace = next_pace(Pace.PROMPT, COMMITS_PER_WRITE * commit_ms, replica_timeout_ms)
-        if pace or any(ms < QUEUED_COMMITS_MAX * commit_ms for ms in late_round_trips_ms[name]):
-            nodes[name] = LateNode(max(pace, Pace.LATE), commit_ms, ())
+        round_trips_ms = late_round_trips_ms[name]
+        if pace := disk_pace(commit_ms, replica_timeout_ms, late_round_trips_ms=round_trips_ms):
+            nodes[name] = LateNode(pace, commit_ms, ())
     return nodes
 
 
@@ -161,12 +127,10 @@ def lateness_of(status: ClusterStatus, replica_timeout_ms: int) -> Lateness:
 
 
 def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStatus:
-    """Return a copy of `status` that marks the late nodes and links, and the catch-ups."""
+    """Return a copy of `status` that marks the late nodes and links."""
     lateness = lateness_of(status, replica_timeout_ms)
 
     def marked(node: NodeStatus) -> NodeStatus:
-        if node.id in lateness.catching_up:
-            node = replace(node, catching_up=True)
         if (late := lateness.nodes.get(node.id)) is None:
             return node
         return replace(node, pace=late.pace.label, round_trip_ms=late.round_trip_ms)
@@ -176,7 +140,7 @@ def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStat
 
 
 def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
-    """Yield a sentence about each late node, one about the late links, and one about catch-ups.
+    """Yield a sentence about each late node, and one about the late links.
 
     If most of the cluster's `node_count` nodes are late, they share a sentence.
     """
@@ -199,16 +163,6 @@ def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
             yield f"link {links} is late: its round trip is {longest}"
         else:
             yield f"links {links} are late: their round trips are up to {longest}"
-    if lateness.catching_up:
-        yield describe_catch_up(lateness.catching_up)
-
-
-def describe_catch_up(names: Collection[str]) -> str:
-    """Return a sentence about the nodes that are catching up, and the effect on requests."""
-    return (
-        f"{describe_state(sorted(names, key=natural_order), 'catching up')} after a bypass: until "
-        "the hints are delivered, requests may wait for more than R or W replicas"
-    )
 
 
 def describe_late_node(name: str, node: LateNode) -> str:

@@ -61,8 +61,6 @@ class NodeDocument(Placement, frozen=True, omit_defaults=True, forbid_unknown_fi
     the node's peers measure that or it reports slow commits. Omitted otherwise, and if unknown."""
     round_trip_ms: int | None = None
     """The node's typical round trip, or the duration of its commits. Present only with `pace`."""
-    catching_up: bool = False
-    """Present, and true, only while the node may lack writes because requests bypassed it."""
 
 
 class LateLinkDocument(Document):
@@ -167,8 +165,6 @@ class BeliefDocument(Document, kw_only=True):
     can also be due to the viewing node's own links or disk."""
     round_trip_ms: int | UnsetType | None = UNSET
     """The member's typical round trip, or the duration of its commits. Present only with `pace`."""
-    catching_up: bool | UnsetType = UNSET
-    """Present, and true, only while the member may lack writes because requests bypassed it."""
 
     @classmethod
     def from_liveness(cls, belief: MemberBelief | BeliefDocument) -> BeliefDocument:
@@ -177,8 +173,6 @@ class BeliefDocument(Document, kw_only=True):
         if belief.state == "left":
             return cls(state="left", generation=belief.generation)
         document = convert(belief, cls, from_attributes=True)
-        if not belief.catching_up:
-            document = replace(document, catching_up=UNSET)
         return document if belief.pace else replace(document, pace=UNSET, round_trip_ms=UNSET)
 
 

@@ -27,7 +27,7 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.expiry import last_expiry_ms
 from kvctl_node.causality.idempotency import IdempotencyLog, IdempotencyRecord
-from kvctl_node.coordinator import get_batch, put_batch, scan
+from kvctl_node.coordinator import get_batch, put_batch, replica_plan, scan
 from kvctl_node.coordinator.batch import RequestBatch
 from kvctl_node.coordinator.forward_filter import ForwardFilter
 from kvctl_node.coordinator.get import GetCoordinator
@@ -40,7 +40,6 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.core.node import Node
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.membership import bypass
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Instant, Record, StorageEngine
@@ -466,7 +465,7 @@ def batch_ack_ignores_exceptions(patch: pytest.MonkeyPatch) -> None:
 def fallback_from_another_dc(patch: pytest.MonkeyPatch) -> None:
     """Choose the next node on the ring as the fallback, regardless of its data center."""
     patch.setattr(
-        bypass,
+        replica_plan,
         "assign_slots",
         lambda preference, unreachable, dcs: assign_slots(preference, unreachable),
     )

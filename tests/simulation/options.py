@@ -50,7 +50,7 @@ MODES = {
     "pruning": (0.35, "a vector clock limit that keys exceed"),
     "tiny": (0.4, "tiny limits, pages and tables"),
     "membership": (0.2, "membership and quorum changes"),
-    "late": (0.1, "nodes whose links or disks are slow enough for bypasses and redirects"),
+    "late": (0.1, "nodes whose links or disks are slow enough for timeouts and redirects"),
 }
 """The share of seeds that have each feature, and its description. Features are independent."""
 
@@ -450,7 +450,7 @@ def _with_late_nodes(options: Options, modes: set[str], rng: random.Random) -> O
     """Add late nodes to a run with faults, and make it long enough for the nodes to notice them."""
     if "late" not in modes or not options.faults:
         return options
-    if not (options.centers or options.zones):  # Only fallback nodes make a bypass possible.
+    if not (options.centers or options.zones):  # Add nodes that forward requests to the late ones.
         nodes = max(options.nodes, options.quorum.n + rng.randint(0, 2))
         options = replace(options, nodes=nodes)
     return replace(options, faults=options.faults | {Fault.LATE_NODE: 3}, think_s=0.2)

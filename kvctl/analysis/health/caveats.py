@@ -26,7 +26,6 @@ def find_caveats(
     running = {*responding, *silent}
     nodes_by_state = {
         "late": running.intersection(lateness.nodes),
-        "catching up": running & lateness.catching_up,
         "not responding to polls": {*silent}.difference(lateness.nodes),
     }
     links = [f"{first}<>{second}" for first, second in lateness.links]

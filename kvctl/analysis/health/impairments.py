@@ -23,11 +23,8 @@ from kvctl.analysis.cluster_view.connectivity import (
     rebuilding_ranges,
 )
 from kvctl_node.config.sections import TimingConfig
-from kvctl_node.membership.bypass import is_straggler
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, Pace, next_pace
-from kvctl_node.membership.slow_nodes import Slowness, SlowNodes
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
-from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot
 
 CLIENT_TIMEOUT_MS = 5000
@@ -129,40 +126,6 @@ class Impairments:
                 if pace := next_pace(Pace.PROMPT, response_ms, self.replica_timeout_ms):
                     late[node][peer] = pace
         return dict(late)
-
-    @cached_property
-    def slow_nodes(self) -> Mapping[str, SlowNodes]:
-        """What each node in `late` will know about the slow nodes, once it has noticed them."""
-        too_late = {
-            node: {peer for peer, pace in paces.items() if pace is Pace.TOO_LATE}
-            for node, paces in self.late.items()
-        }
-        stragglers = {
-            node
-            for node, slow in too_late.items()
-            if is_straggler(
-                self.reach[node] - {node},
-                slow,
-                has_slow_disk=node in slow,
-                is_outpaced=any(map(self._has_prompt_peer, self.reach[node])),
-            )
-        }
-        return {
-            node: SlowNodes(
-                {
-                    name: Slowness(
-                        pace=paces.get(name, Pace.PROMPT),
-                        lag=Lag.STRAGGLER if name in stragglers else Lag.NONE,
-                    )
-                    for name in stragglers.union(paces)
-                },
-                observer=node,
-            )
-            for node, paces in self.late.items()
-        }
-
-    def _has_prompt_peer(self, node: str) -> bool:
-        return self.reach[node].difference(self.late.get(node, ())) > {node}
 
     def delay_ms(self, kind: str, *path: str) -> float:
         """Return the least time that a kind of message takes along a path of nodes."""

@@ -56,10 +56,7 @@ def is_impaired(status: ClusterStatus) -> bool:
         or bool(status.in_force or status.late_links or status.unreachable_links)
         or any(node.pace for node in status.nodes)
         or any(
-            node.state != "ok"
-            or node.clock_disputed
-            or not node.accepts_writes
-            or any(peer.lag for peer in node.peers.values())
+            node.state != "ok" or node.clock_disputed or not node.accepts_writes
             for node in snapshots_of(status).values()
         )
     )

@@ -5,10 +5,8 @@ mode, only primary replicas fill slots. In sloppy mode, the next reachable node 
 fallback for each missing primary (DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 4.6). The
 node coordinates the request if it fills a slot itself, and otherwise forwards it to one that does.
 
-* In sloppy mode, a request may bypass a straggler, and then waits for the other primaries
-  (`kvctl_node.membership.bypass`). A get still asks the straggler if the fallback lacks the key.
-* A put needs W nodes that store it in time. A node that answers probes in time keeps its slot even
-  if its disk is full or the put never reaches it. The put must also learn which versions it
+* A put needs W nodes that store it in time. A node that answers probes keeps its slot even if it
+  is slow, its disk is full or the put never reaches it. The put must also learn which versions it
   replaces, from R primaries or, in sloppy mode, from every node that fills a slot.
 * Every key is readable if R primaries respond. If R is reached only with the help of fallback
   nodes, just the keys on those nodes are readable, because a key's absence from a fallback node
@@ -36,10 +34,8 @@ from kvctl.analysis.health.impairments import Impairments
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.sections import permits_stale_read
-from kvctl_node.membership.bypass import assign_prompt_slots, can_bypass, find_avoided, find_awaited
-from kvctl_node.membership.slow_nodes import NO_SLOW_NODES, SlowNodes
 from kvctl_node.ring.partition_map import PartitionMap
-from kvctl_node.ring.preference_list import PreferenceList
+from kvctl_node.ring.preference_list import PreferenceList, assign_slots
 
 
 class ReadAvailability(IntEnum):
@@ -151,15 +147,14 @@ class _Range:
         self._level = "quorum"
         if isinstance(model.quorum, MultiDcQuorum):
             self._dcs, self._level = model.quorum.centers, model.quorum.level
-        self._plans: dict[frozenset[str] | str, list[str]] = {}
+        self._plans: dict[frozenset[str], list[str]] = {}
         self._by_coordinator: dict[str, RangeAvailability] = {}
         self.has_used_fallbacks = False
 
     @property
     def replicas_key(self) -> Hashable:
         """A key that is equal for ranges that differ only in their fallback nodes."""
-        is_ordered = self._dcs or self._state.late
-        return self._primaries if is_ordered else frozenset(self._primaries), self._authoritative
+        return self._primaries if self._dcs else frozenset(self._primaries), self._authoritative
 
     @property
     def fallbacks(self) -> tuple[str, ...]:
@@ -211,10 +206,6 @@ class _Range:
         first = next(iter(entries))
         if not self._dcs and len(state.reach[first]) == 1 < min(self._quorum.r, self._quorum.w):
             return  # An isolated node has no quorum.
-        if state.late:  # Nodes with the same reach can then have different plans.
-            for entry in entries:
-                yield from (entry,) if entry in self._plan(entry) else self._forward_targets(entry)
-            return
         plan = self._plan(first)
         yield from entries.intersection(plan)
         if not entries.issuperset(plan):
@@ -240,58 +231,26 @@ class _Range:
 
     def _plan(self, node: str) -> list[str]:
         """Return the nodes with which `node` fills the slots, starting with the primaries."""
-        key = node if node in self._state.late else self._state.reach[node]
-        if key not in self._plans:
-            self._plans[key] = self._fill_slots(node)
-        return self._plans[key]
+        reach = self._state.reach[node]
+        if reach not in self._plans:
+            self._plans[reach] = self._fill_slots(reach)
+        return self._plans[reach]
 
-    def _fill_slots(self, node: str) -> list[str]:
-        reach, slow = self._state.reach[node], self._slow_nodes(node)
+    def _fill_slots(self, reach: frozenset[str]) -> list[str]:
         primaries = [name for name in self._primaries if name in reach]
         has_vacancy = len(primaries) < min(len(reach), len(self._primaries))
-        if self._quorum.mode == "strict" or (
-            not has_vacancy and slow.bypassable.isdisjoint(primaries)
-        ):
+        if self._quorum.mode == "strict" or not has_vacancy:
             return primaries
         self.has_used_fallbacks = True
         preference = PreferenceList(self._primaries, self.fallbacks)
         unreachable = {*self._model.ring.members} - reach
-        slots = assign_prompt_slots(preference, unreachable, slow, self._dc_by_node)
+        slots = assign_slots(preference, unreachable, self._dc_by_node)
         slots.sort(key=lambda slot: slot.hinted)
         return [slot.node for slot in slots if slot.node is not None]
-
-    def _slow_nodes(self, node: str) -> SlowNodes:
-        slow = self._state.slow_nodes.get(node, NO_SLOW_NODES)
-        members, quorum = self._model.ring.members, self._quorum
-        if can_bypass(len(members), quorum.n, quorum.w, is_sloppy=quorum.mode == "sloppy"):
-            return slow
-        return NO_SLOW_NODES
 
     @property
     def _dc_by_node(self) -> dict[str, str]:
         return {name: str(index) for index, dc in enumerate(self._dcs) for name in dc}
-
-    def _has_awaited(
-        self, coordinator: str, responded: set[str], stored: set[str] | None = None
-    ) -> bool:
-        """Return whether a request gets the replies that it needs besides its quorum.
-
-        `stored` holds the nodes that acknowledge a write, and is None for a read.
-        """
-        slow, reach = self._slow_nodes(coordinator), self._state.reach[coordinator]
-        if not slow.lagging:
-            return True
-        primaries = [name for name in self._primaries if name in reach]
-        plan, dcs = self._plan(coordinator), self._dc_by_node
-        preference = PreferenceList(self._primaries, self.fallbacks)
-        avoided = find_avoided(preference, {*self._model.ring.members} - reach, plan, dcs)
-        if self._level == "local" or (self._level == "each" and stored is None):
-            primaries, avoided = (
-                self._near(coordinator, primaries),
-                self._near(coordinator, avoided),
-            )
-        awaited = find_awaited(coordinator, primaries, slow, dcs, is_bypassing=bool(avoided))
-        return (stored if avoided and stored is not None else responded).issuperset(awaited)
 
     def _has_quorum(
         self, coordinator: str, nodes: Collection[str], needed: int, *, reads: bool = False
@@ -310,11 +269,7 @@ class _Range:
         return {name for name in plan if self._state.answers_get(coordinator, name)}
 
     def _reads(self, coordinator: str) -> ReadAvailability:
-        state, readers, r = self._state, self._readers(coordinator), self._quorum.r
-        if r > 1 and not self._has_awaited(coordinator, readers):
-            return ReadAvailability.NONE
-        bypassed = self._slow_nodes(coordinator).bypassable & {*self._primaries}
-        readers |= {name for name in bypassed if state.answers_get(coordinator, name)}
+        readers, r = self._readers(coordinator), self._quorum.r
         if self._has_quorum(coordinator, readers & self._authoritative, r, reads=True):
             return ReadAvailability.ALL
         if (
@@ -333,8 +288,6 @@ class _Range:
         has_quorum = self._has_quorum(coordinator, stored, quorum.w)
         if self._model.is_last_write_wins or not has_quorum:
             return has_quorum
-        if not self._has_awaited(coordinator, responded, stored):
-            return False
         reported = stored
         if not (
             coordinator in self._authoritative and self._has_quorum(coordinator, plan, quorum.r)

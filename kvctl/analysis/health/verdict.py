@@ -81,7 +81,7 @@ def verdict(
 
 
 def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[str]:
-    """Return a clause each about the late nodes, the late links and the catch-ups, if any."""
+    """Return a clause each about the late nodes and the late links, if any."""
     lateness, clauses = observed_lateness(view), []
     if names := [name for name in lateness.nodes if name not in except_for]:
         longest_ms = max(lateness.nodes[name].round_trip_ms for name in names)
@@ -89,8 +89,6 @@ def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[s
     if links := lateness.links:
         subject = f"{len(links)} links are" if len(links) > 1 else f"{'<>'.join(min(links))} is"
         clauses.append(f"{subject} late ({_format_roughly(max(links.values()))})")
-    if names := [name for name in view.nodes if name in lateness.catching_up - {*except_for}]:
-        clauses.append(describe_state(names, "catching up"))
     return clauses
 
 

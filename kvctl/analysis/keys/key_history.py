@@ -55,7 +55,7 @@ class Write(WriteClock, frozen=True, kw_only=True, rename=_EVENT_FIELDS):
     away: tuple[str, ...] = ()
     """The primary replicas that the coordinator could not reach."""
     bypassed: tuple[str, ...] = ()
-    """The reachable primary replicas that the coordinator left out because they were too late."""
+    """The reachable primary replicas that the coordinator left out. Only old logs have any."""
     is_sure: bool = True
     """Whether the write was acknowledged. If not, the client got an indeterminate outcome."""
     versions: int | None = None
@@ -344,7 +344,7 @@ def _describe_cut(write: Write, other: Write) -> str:
     """Describe the network cut that hid the write `other` from the coordinator of `write`.
 
     The description names the nodes that stored `other` but were unreachable from that coordinator,
-    or that it bypassed. Return "" if there were no such nodes.
+    or that an old log lists as bypassed. Return "" if there were no such nodes.
     """
     holders = {other.node, *other.acked}
     if unreachable := sort_names(holders.intersection(write.away)):

@@ -24,7 +24,6 @@ from kvctl.schemas.cluster import BeliefDocument, GossipDocument
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names, summarize_list
-from kvctl_node.membership.bypass import can_bypass
 from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
@@ -55,7 +54,6 @@ def gossip(
     Each row shows how one responding node sees its peers: up, suspect, down or left. For a peer
     that is suspect or down, the row also shows the time since its last heartbeat, and for one
     that is up but late, its round trip. A node whose own links are slow finds all its peers late.
-    A peer that is catching up may lack writes that bypassed it (see `kvctl help bypass`).
     A node's view can be out of date; use `kvctl status` for the actual state of each process.
 
     With --heartbeats, each cell starts with the newest counter that the row's node has received
@@ -107,7 +105,6 @@ def gossip(
             silent,
             details,
             uses_fallbacks=is_sloppy and len(config.nodes) > quorum.n,
-            may_bypass=can_bypass(len(config.nodes), quorum.n, quorum.w, is_sloppy=is_sloppy),
         )
         run.out.explain(explanation)
     _note_lateness(run, document)
@@ -121,12 +118,9 @@ def gossip(
 
 
 def _note_lateness(run: Invocation, document: GossipDocument) -> None:
-    """Say which nodes or links are to blame for the late peers, and which are catching up."""
+    """Say which nodes or links are to blame for the late peers."""
     views = [view for row in document.views.values() for view in row.values()]
-    if (
-        any(view.pace or view.catching_up for view in views)
-        and run.out.format is OutputFormat.TABLE
-    ):
+    if any(view.pace for view in views) and run.out.format is OutputFormat.TABLE:
         status, timing = run.engine.status(timeout_s=1.0), run.engine.config.timing
         lateness = lateness_of(status, timing.replica_timeout_ms)
         for text in describe_lateness(lateness, len(status.nodes)):
@@ -144,12 +138,10 @@ def _format_liveness(liveness: MemberBelief | BeliefDocument | None) -> str:
 
 
 def _format_lateness(liveness: MemberBelief | BeliefDocument) -> str:
-    """Return `late 1.4s` or `catching up` for a member that is up but impaired, or else ""."""
-    if liveness.state != "up":
-        return ""
-    if liveness.pace and liveness.round_trip_ms:
+    """Return `late 1.4s` for a member that is up but late, or else ""."""
+    if liveness.state == "up" and liveness.pace and liveness.round_trip_ms:
         return f"late {format_duration(liveness.round_trip_ms / 1000)}"
-    return "catching up" if liveness.catching_up else ""
+    return ""
 
 
 def _format_counter(liveness: MemberBelief | BeliefDocument | None) -> str:

@@ -219,8 +219,7 @@ def _show(
 
 
 def _format_state(node: NodeStatus) -> str:
-    remark = node.pace or ("catching up" if node.catching_up else "")
-    return f"{node.state} ({remark})" if remark else node.state
+    return f"{node.state} ({node.pace})" if node.pace else node.state
 
 
 def _show_notes(run: Invocation, status: ClusterStatus, failing: Iterable[str]) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated
 
@@ -16,15 +15,12 @@ from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspa
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.lateness import describe_catch_up, describe_late_node, lateness_of
 from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import OutputFormat, Table, escape_line
-from kvctl.text.node_names import sort_names, sorted_by_name
-from kvctl_node.membership.bypass import assign_prompt_slots
-from kvctl_node.ring.preference_list import PreferenceList
+from kvctl.text.node_names import sort_names
 
 
 @command("where", needs=Capability.RING)
@@ -91,12 +87,7 @@ def where(
     if has_fallbacks and unreachable:
         _note_unused_fallbacks(run, placements)
     if has_fallbacks and sees_liveness and is_table and not run.out.quiet:
-        views = run.engine.gossip()
-        _note_unreachable(run, placements, responding=views)
-        if any(belief.pace for view in views.values() for belief in view.values()):
-            _note_bypassed(run, placements)
-        reported = {name for view in views.values() for name in view if view[name].catching_up}
-        _note_catching_up(run, placements, reported)
+        _note_unreachable(run, placements, responding=run.engine.gossip())
     if explain:
         _explain_placements(run, snapshot, keys)
 
@@ -142,46 +133,6 @@ def _note_unreachable(
         run.out.note_if_table(
             f"no response from {', '.join(names)}; run `{command}` to see the fallback nodes"
         )
-
-
-def _note_bypassed(run: Invocation, placements: Sequence[PlaceDocument]) -> None:
-    """Note which listed replicas a sloppy request would replace with a fallback node."""
-    config = run.engine.config
-    if config.quorum.mode == "strict":
-        return
-    status = run.engine.status(timeout_s=1.0)
-    lateness = lateness_of(status, config.timing.replica_timeout_ms)
-    # A stalled commit can make a straggler miss the poll.
-    silent = {node.id for node in status.nodes if not node.snapshot} - lateness.bypassable
-    fallbacks: defaultdict[str, set[str]] = defaultdict(set)
-    for placement in placements:
-        if placement.key.startswith(config.linearizable):
-            continue
-        preference = PreferenceList(tuple(placement.primaries), tuple(placement.fallbacks))
-        for slot in assign_prompt_slots(preference, silent, lateness.slow_nodes, config.centers):
-            if slot.hinted and slot.node and slot.primary not in silent:
-                fallbacks[slot.primary].add(slot.node)
-    for name, nodes in sorted_by_name(fallbacks):
-        late = lateness.nodes.get(name)
-        cause = describe_late_node(name, late) if late else f"{name} is too late"
-        run.out.note_if_table(
-            f"{cause}; requests bypass it, and use {', '.join(sort_names(nodes))}"
-        )
-
-
-def _note_catching_up(
-    run: Invocation, placements: Sequence[PlaceDocument], catching_up: Iterable[str]
-) -> None:
-    """Note which listed replicas are catching up. Linearizable keys are never bypassed."""
-    linearizable = run.engine.config.linearizable
-    replicas = {
-        name
-        for placement in placements
-        if not placement.key.startswith(linearizable)
-        for name in placement.primaries
-    }
-    if names := replicas.intersection(catching_up):
-        run.out.note_if_table(describe_catch_up(names))
 
 
 def _format_replicas(placement: PlaceDocument) -> str:

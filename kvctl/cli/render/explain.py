@@ -155,7 +155,7 @@ def _explain_fallbacks(
     else:
         where = " in its data center" if level else ""
         yield (
-            f"6. If a primary replica is unreachable or bypassed, the first usable fallback node"
+            f"6. If a primary replica is unreachable, the first reachable fallback node"
             f"{where}, if there is one, takes its place and stores a hint."
         )
 
@@ -201,17 +201,14 @@ def explain_ring(document: RingDocument, n: int, limits: Sequence[str] = ()) -> 
     )
 
 
-def _explain_late_peers(*, may_bypass: bool) -> Iterator[str]:
+def _explain_late_peers(*, uses_fallbacks: bool) -> Iterator[str]:
     yield "The time after `late` is the round trip to that peer, or the duration of its commits."
     yield (
         "A peer is late if two round trips to it may exceed the replica timeout, and too late if "
         "even one may."
     )
-    if may_bypass:
-        yield (
-            "Requests bypass a node only if its disk is too late, or it finds all of its own peers "
-            "too late."
-        )
+    if uses_fallbacks:
+        yield "No fallback node replaces a late peer, so a request that needs it waits for it."
 
 
 def explain_gossip(
@@ -221,13 +218,12 @@ def explain_gossip(
     details: Callable[[Sequence[str], Sequence[str]], Iterable[str]] = lambda *_: (),
     *,
     uses_fallbacks: bool = True,
-    may_bypass: bool = True,
 ) -> Iterator[str]:
     """Explain the suspect and down states, and list the nodes that are in them.
 
     `silent` names the nodes that did not respond to this command. `details(members, viewers)`
     explains when and why the viewers marked those members. `uses_fallbacks` is true if fallback
-    nodes can replace a replica that is down, and `may_bypass` if they can replace a slow one.
+    nodes can replace a replica that is down.
     """
     window = format_duration(suspect_after_ms / 1000)
     yield "Each node increments its own heartbeat and gossips the latest heartbeats of its peers."
@@ -247,7 +243,7 @@ def explain_gossip(
     )
     yield "A single broken link is therefore not enough to mark a node down."
     if any(view.pace for row in document.views.values() for view in row.values()):
-        yield from _explain_late_peers(may_bypass=may_bypass)
+        yield from _explain_late_peers(uses_fallbacks=uses_fallbacks)
     suspicions = group_suspicions(document)
     for (state, viewers), members in suspicions.items():
         verb = "considers" if len(viewers) == 1 else "consider"
@@ -330,7 +326,7 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
 
 def explain_hints(document: HintsDocument) -> Iterator[str]:
     """Explain hinted handoff and describe each pending hint queue."""
-    yield "A hint is a write that one node stores on behalf of an unreachable or bypassed replica."
+    yield "A hint is a write that one node stores on behalf of an unreachable replica."
     yield "The node that stores a hint delivers it when the replica is back, then deletes the hint."
     yield "All missed writes to a key share one hint, which delivers the key's current versions."
     for queue in document.queues:

@@ -120,10 +120,8 @@ def show_put(
             replica for replica, hint_holder in result.away.items() if hint_holder == holder
         )
         are, them = ("is", "it") if len(absent) == 1 else ("are", "them")
-        # The reply does not say whether a fallback node replaced an unreachable or a late primary.
-        state = "unreachable" if holder == result.coordinator else "unreachable or too late"
         run.out.note_if_table(
-            f"{', '.join(absent)} {are} {state}; {holder} will store a hint for {them}"
+            f"{', '.join(absent)} {are} unreachable; {holder} will store a hint for {them}"
         )
     if result.degraded and not (result.hinted or result.away):
         run.out.note_if_table(

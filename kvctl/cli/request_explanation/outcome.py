@@ -84,7 +84,7 @@ def describe_blind_spots(result: GetResult, facts: RequestFacts) -> Iterator[str
         if node not in heard or not heard[node].is_authoritative
     ]
     fallbacks = []
-    if facts.unreachable or facts.stand_ins or not result.found:
+    if facts.unreachable or not result.found:
         for node in sort_names(set(facts.others) - heard.keys()):
             if node in replicas_in_move(facts) or node in facts.transitional:
                 unheard.append(node)
@@ -167,7 +167,7 @@ def _advise_fast_write(evidence: Evidence, facts: RequestFacts) -> Iterator[str]
     """Suggest how to make a plain put faster, if it had to wait for R replicas and R > W."""
     reads, writes = find_tally(facts, "read"), find_tally(facts, "write")
     is_plain_put = evidence.operation == "write" and facts.is_overwrite
-    if not is_plain_put or reads is None or writes is None or writes.awaited:
+    if not is_plain_put or reads is None or writes is None:
         return
     r, w = reads.groups[0].needed, writes.groups[0].needed
     if r > w:

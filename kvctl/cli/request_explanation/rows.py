@@ -114,8 +114,6 @@ def _find_excluding_dc(facts: RequestFacts, node: str) -> str:
 def _describe_not_contacted(facts: RequestFacts, node: str) -> str:
     if node in facts.unreachable:
         return f"not contacted, because {facts.coordinator} considers it unreachable"
-    if node in facts.bypassed:
-        return f"not contacted, because it has been responding to {facts.coordinator} too late"
     if node not in facts.planned:
         return "not contacted, because the consistency level reads another data center"
     return "not used, because the request failed first"

@@ -15,11 +15,11 @@ from kvctl.cli.request_explanation.storage_paths import (
     write_paths,
 )
 from kvctl.client import GetResult
-from kvctl.text.node_names import join_with_and, sort_names
+from kvctl.text.node_names import sort_names
 from kvctl.text.plural import pluralize
 from kvctl.text.wrap import wrap_text
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.request_facts import BYPASSED, AwaitReason, GroupTally, RequestFacts, Tally
+from kvctl_node.protocol.request_facts import GroupTally, RequestFacts, Tally
 
 _HEADINGS = Row("NODE", "COUNTED", "WHAT HAPPENED")
 _TEXT_WIDTH_MIN = 30
@@ -70,20 +70,8 @@ def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
     elif facts.tallies:
         needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
         yield f"It needed {', and '.join(needs)}."
-        if awaited := sort_names({*facts.tallies[0].awaited} - {coordinator}):
-            reason = _describe_await_reason(facts.await_reason)
-            yield f"It also had to wait for {join_with_and(awaited)}, because {reason}."
     if _was_retried(evidence):
         yield "The request took more than one attempt, and the rows describe only this one."
-
-
-def _describe_await_reason(reason: AwaitReason | None) -> str:
-    if reason is None:
-        return "a slow node is being bypassed or is catching up"
-    nodes, verb = join_with_and(reason.nodes), "is" if len(reason.nodes) == 1 else "are"
-    if reason.state == BYPASSED:
-        return f"it bypassed {nodes}, which {verb} too late (see `kvctl help bypass`)"
-    return f"{nodes} {verb} {reason.state} and may lack writes (see `kvctl help bypass`)"
 
 
 def _was_retried(evidence: Evidence) -> bool:

@@ -27,7 +27,6 @@ from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import MISSED_WRITE, WriteKind, describe_waits, write_wait
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
-from kvctl_node.membership.bypass import can_bypass
 
 # ------------------------------------------------------------------ consistency levels
 #
@@ -331,20 +330,6 @@ def _reads_survive(quorum: QuorumConfig, nodes: int | None, allow_stale: bool) -
     return Guarantee("reads_survive_a_failure", r < n, text)
 
 
-def _describe_bypass(quorum: QuorumConfig, nodes: int | None) -> str:
-    """Say whether the fallback nodes of a sloppy quorum also replace a replica that is up."""
-    if can_bypass(nodes or quorum.n + 1, quorum.n, quorum.w, is_sloppy=True):
-        return (
-            "A spare fallback node also replaces a replica that is too late toward every peer, but "
-            "not one that has a full disk or loses messages at random, so those can still fail "
-            "writes."
-        )
-    return (
-        "With W=1, no fallback node replaces a replica that is slow, has a full disk or loses "
-        "messages at random."
-    )
-
-
 def _writes_survive(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> Guarantee:
     n, r, w = quorum.n, quorum.r, quorum.w
     needed = _required(WriteKind.OVERWRITE, quorum)
@@ -361,7 +346,8 @@ def _writes_survive(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> G
             _describe_tolerance("Without fallback nodes, writes", n, w, "W"),
             f"{excess}, fallback nodes accept the write and store a hint, so writes succeed as "
             f"long as {pluralize(w, 'healthy node is', 'healthy nodes are')} reachable{dc_limit}.",
-            _describe_bypass(quorum, nodes),
+            "No fallback node replaces a replica that is slow, has a full disk or loses messages "
+            "at random, so those can still fail writes.",
         ]
     else:
         sentences = [

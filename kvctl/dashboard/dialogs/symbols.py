@@ -53,7 +53,7 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
     "overview": (
         Symbol(
             f"{COUNTED} {NOT_COUNTED} {UNREACHABLE}",
-            "counted toward the quorum; contacted only; unreachable or bypassed",
+            "counted toward the quorum; contacted only; unreachable",
         ),
         Symbol("n3 for n1", "n3 is the fallback node for n1, and stores a hint for it", WARN),
         Symbol(f"{LATE} 1.4s", "a peer that is up but late, and its round trip", WARN),

@@ -4,16 +4,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.connectivity import (
-    broken_links,
-    observed_lateness,
-    reachability,
-    serving_nodes,
-)
+from kvctl.analysis.cluster_view.connectivity import broken_links, reachability, serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.range_strip import RangeStrip
-from kvctl_node.membership.bypass import assign_prompt_slots
-from kvctl_node.ring.preference_list import Slot
+from kvctl_node.ring.preference_list import Slot, assign_slots
 
 
 class KeyWalk(NamedTuple):
@@ -42,8 +36,7 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
     if view.quorum.mode == "strict" or key.startswith(view.linearizable):
         slots = [Slot(name, name if name in usable else None) for name in preference.primaries]
     else:
-        slow = observed_lateness(view).slow_nodes
-        slots = assign_prompt_slots(preference, unreachable, slow, node_dcs)
+        slots = assign_slots(preference, unreachable, node_dcs)
     active_fallbacks = {slot.node for slot in slots if slot.hinted}
     return KeyWalk(
         key,

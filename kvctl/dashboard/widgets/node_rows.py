@@ -162,7 +162,7 @@ def state_cell(context: RenderContext, name: str) -> Cell:
 
 
 def state_text(context: RenderContext, name: str) -> Text:
-    """Return a node's condition, followed by its lateness, its catch-up or any fault on it."""
+    """Return a node's condition, followed by its lateness or any fault on it."""
     return Text.assemble(*_state_spans(context, name))
 
 
@@ -175,8 +175,6 @@ def _state_spans(context: RenderContext, name: str) -> list[tuple[str, str]]:
             spans.append((f" side {side}", side_color(side)))
         if late := context.lateness.nodes.get(name):
             spans.append((f" late {format_age(late.round_trip_ms)}", WARN))
-        elif name in context.lateness.catching_up:
-            spans.append((" catching up", WARN))
         elif problem := context.link_problems.get(name):
             spans.append((f" {problem}", WARN))
     return spans

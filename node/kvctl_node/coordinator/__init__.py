@@ -6,7 +6,6 @@ Suggested reading order:
 2. `validation`, `redirects`: request validation and backpressure, and how a slow node steps aside.
 3. `replica_plan`, `quorum`: which nodes to contact, and when enough have responded.
    `dc_replica_plan` extends the plan to multiple data centers. `errors` describes a missed quorum.
-   `awaited_primaries` adds the replies that a request needs during and after a bypass.
 4. `base`: the base class and shared dependencies of all coordinators.
 5. `put`, `get`, `scan`: one coordinator per request type. Puts also use `put_states`,
    `read_before_write`, `fanout`, `put_responses`, `parked_put` and `log_trimming`. Gets use

@@ -105,8 +105,8 @@ def _as_indeterminate(failed: Failed) -> Failed:
 def _name_slow_coordinator(here: CoordinatingNode, failed: Failed) -> Failed:
     """Say so if this node caused a timeout, for which its replicas would otherwise be blamed."""
     liveness = here.liveness
-    late_peers = liveness.slow_nodes.late & liveness.reachable
-    if here.name in liveness.slow_nodes.late:
+    late_peers = liveness.late & liveness.reachable
+    if here.name in liveness.late:
         evidence = f"its commits take {min(here.storage.commit_durations_s):.1f}s"
     elif len(late_peers) > liveness.prompt_peers and liveness.has_better_connected(late_peers):
         shortest_ms = min(liveness.health[peer].round_trip_ms or 0 for peer in late_peers)
@@ -245,10 +245,8 @@ class RequestCoordinator(ABC):
             others=list(preference.fallbacks),
             planned=list(plan.by_node),
             stand_ins=dict(plan.fallbacks),
-            unreachable=sorted({*plan.unreachable, *unreachable} - {*plan.by_node, *plan.bypassed}),
+            unreachable=sorted({*plan.unreachable, *unreachable} - {*plan.by_node}),
             timed_out=self.timed_out,
-            bypassed=sorted({*plan.bypassed} - {*plan.by_node}),
-            await_reason=plan.read_plan.await_reason,
             transitional=sorted(here.ring.transitional),
             old_and_new=here.ring.old_and_new(subject.partition),
         )

@@ -56,9 +56,7 @@ class DcReplicaPlanner(ReplicaPlanner):
             frozenset(peers).difference(reachable) if len(reachable) < len(peers) else _NO_NODES
         )
         cache_key = replicas, level, reads, self._quorum.resolve_mode(requested_mode), unreachable
-        # Whether a straggler is bypassed also depends on the paces of the other nodes.
-        has_stragglers = bool(self._liveness.slow_nodes.bypassable)
-        plan = None if has_stragglers else self._cache.get(cache_key)
+        plan = self._cache.get(cache_key)
         if plan is None:
             plan = super()._plan_read_replicas(partition, requested_mode, level, reads=reads)
             if not reads:
@@ -122,6 +120,4 @@ class DcReplicaPlanner(ReplicaPlanner):
         }
         others = tuple(node for node in plan.others if node in local_group.nodes)
         degraded = bool(missing or fallbacks)
-        bypassed = tuple(node for node in plan.bypassed if node in fallbacks.values())
-        groups = (local_group,)
-        return ReplicaPlan(by_node, missing, fallbacks, others, degraded, groups, bypassed=bypassed)
+        return ReplicaPlan(by_node, missing, fallbacks, others, degraded, (local_group,))

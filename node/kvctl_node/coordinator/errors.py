@@ -14,7 +14,6 @@ from kvctl_node.config.node_order import sort_names
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.protocol.client_messages import FailureCause
-from kvctl_node.protocol.request_facts import BYPASSED
 
 UNREACHABLE_HINT: Final = (
     "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
@@ -35,11 +34,7 @@ def describe_reachable(plan: ReplicaPlan) -> str:
         )
     fallbacks = plan.fallbacks
     summary = f"{len(plan.by_node) - len(fallbacks)} of {plan.size} replicas"
-    nodes_by_cause = {
-        "unreachable:": [node for node in plan.unreachable if node not in plan.bypassed],
-        "late:": plan.bypassed,
-    }
-    unreachable = _describe_causes(nodes_by_cause)
+    unreachable = _describe_causes({"unreachable:": sort_names(plan.unreachable)})
     if not fallbacks:
         return f"{summary} reachable{unreachable}"
     noun = "fallback nodes" if len(fallbacks) > 1 else "fallback node"
@@ -87,18 +82,17 @@ def describe_shortfall(
         _describe_count(quorum, group, wording, not_awaited)
         for group in quorum.groups
         if group.count_members([*quorum.acked, *not_awaited]) < group.needed
-    ] or [_describe_awaited(quorum, plan, pending if timed_out else quorum.failed)]
+    ]
     empty = [
         node
         for node, has_record in quorum.inconclusive.items()
         if node in plan.fallbacks and not has_record
     ]
     failed = [node for node in quorum.failed if node not in quorum.inconclusive]
-    left_out = [node for node in plan.unreachable if node not in (*quorum.nodes, *plan.bypassed)]
+    left_out = [node for node in plan.unreachable if node not in quorum.nodes]
     nodes_by_cause = {
         wording.silence: pending if timed_out else [],
         "unavailable:": [*failed, *left_out],
-        "late:": [node for node in plan.bypassed if node not in quorum.nodes],
         "rebuilding or corrupt:": find_rebuilding(quorum, plan),
     }
     summary = ", ".join(counts) + _describe_causes(
@@ -114,19 +108,8 @@ def describe_shortfall(
     )
 
 
-def _describe_awaited(quorum: Quorum, plan: ReplicaPlan, missing: Sequence[str]) -> str:
-    """Explain why a request that had enough replies also needed some of the `missing` nodes."""
-    needed = ", ".join(sort_names(node for node in quorum.awaited if node in missing))
-    if (reason := plan.read_plan.await_reason) is None:
-        return "too few replicas responded"
-    nodes, verb = ", ".join(reason.nodes), "is" if len(reason.nodes) == 1 else "are"
-    if reason.state == BYPASSED:
-        return f"a request that bypasses {nodes} also needs {needed}"
-    return f"{nodes} {verb} {reason.state} and may lack writes, so the request also needs {needed}"
-
-
 def _describe_causes(nodes_by_cause: Mapping[str, Sequence[str]]) -> str:
-    """Return a clause such as ` (unavailable: n2; late: n3)`, or "" if no cause has a node."""
+    """Return a clause such as ` (unavailable: n2, n3)`, or "" if no cause has a node."""
     causes = [f"{cause} {', '.join(nodes)}" for cause, nodes in nodes_by_cause.items() if nodes]
     return f" ({'; '.join(causes)})" if causes else ""
 

@@ -91,7 +91,7 @@ class ForwardedRequest(RequestCoordinator):
         return self._prefer_prompt(untried)[:1]
 
     def _prefer_prompt(self, targets: list[str]) -> list[str]:
-        late = self.here.liveness.slow_nodes.late
+        late = self.here.liveness.late
         return [target for target in targets if target not in late] or targets
 
     def _candidates(self) -> list[str]:

@@ -9,10 +9,6 @@ Only authoritative responses count toward R. A replica that is rebuilding or has
 cannot prove that the key is absent. With fewer than R authoritative responses, the get fails with
 `unavailable` rather than returning "not found".
 
-A get has the same plan as a put, so that it finds the writes that bypassed a late primary. If the
-quorum fails because the fallback lacks the key, that primary is asked after all, unless its link is
-too slow for any response to arrive in time.
-
 The coordinator keeps collecting replies after it responds, and then repairs the stale replicas.
 Blocking read repair runs before the response instead. See `read_repair` for both. With
 `RepairMode.NONE`, the get writes nothing, not even to the coordinator's own replica.
@@ -112,8 +108,8 @@ class GetCoordinator(RequestCoordinator):
         else:
             self._add_response(own, *make_replica_report(local, is_authoritative=False))
         digest = b"" if local is None else local.digest
-        self._query = ReplicaGet(self.id, request.key, digest, self.deadline_ms)
-        here.outbox.send_to_all(plan.others, self._query)
+        message = ReplicaGet(self.id, request.key, digest, self.deadline_ms)
+        here.outbox.send_to_all(plan.others, message)
         self._check_progress(now)
 
     def resume(self, local: Record | None, quorum: Quorum, *, answered: bool) -> None:
@@ -168,21 +164,10 @@ class GetCoordinator(RequestCoordinator):
                     self._start_blocking_read_repair(now)
                 else:
                     self.respond(self._success())
-            elif quorum.is_missed and not self._ask_bypassed_primaries():
+            elif quorum.is_missed:
                 self._fail()  # Keep collecting replies so that read repair still runs.
         if self.answered and quorum.is_complete:
             self._finish(now)
-
-    def _ask_bypassed_primaries(self) -> bool:
-        """Query the bypassed primaries whose fallbacks failed. Return whether that can help."""
-        here, quorum = self.here, self._quorum
-        for fallback, primary in self._plan.fallbacks.items():
-            is_available = primary in self._plan.bypassed and here.liveness.may_answer_read(primary)
-            if is_available and fallback in quorum.failed:
-                self._plan = self._plan.reinstate(fallback)
-                quorum.add_successor(fallback, primary)
-                here.outbox.send(primary, self._query)
-        return not quorum.is_missed
 
     @property
     def _content(self) -> bytes:

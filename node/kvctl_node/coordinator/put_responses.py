@@ -70,7 +70,7 @@ def _acked_fallbacks(plan: ReplicaPlan, acked: Sequence[str]) -> dict[str, str]:
 
 
 def _hint_holders(plan: ReplicaPlan, coordinator: str) -> dict[str, str]:
-    """Map each unreachable or bypassed primary to the node chosen to store its hint."""
+    """Map each unreachable primary to the node chosen to store its hint."""
     holders = {owner: node for node, owner in plan.fallbacks.items()}
     return holders | dict.fromkeys(plan.missing, coordinator)
 
@@ -122,15 +122,9 @@ def record_write_event(
         siblings=minted.versions,
         acked=tuple(acked),
         hinted=_acked_fallbacks(plan, acked),
-        **(_left_out_fields(plan) if plan.degraded else {}),
+        **({"away": plan.unreachable} if plan.degraded else {}),
         **({} if is_confirmed else {"sure": False}),
     )
-
-
-def _left_out_fields(plan: ReplicaPlan) -> dict[str, tuple[str, ...]]:
-    """Return the fields of a `key_written` event that name the primaries that got no write."""
-    away = tuple(node for node in plan.unreachable if node not in plan.bypassed)
-    return {"away": away, "bypassed": plan.bypassed} if plan.bypassed else {"away": away}
 
 
 def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
@@ -202,8 +196,6 @@ def note_sufficient_w(
     is_retry = request.attempt != 0
     is_per_dc = bool(writes.groups[0].dc)
     if not is_plain_put or is_retry or is_per_dc or reads.is_reached:
-        return failure
-    if writes.awaited:  # Every kind of write waits for these primaries.
         return failure
     responsive = {*reads.acked, *reads.inconclusive, *writes.acked}
     if not timed_out and not writes.acked:

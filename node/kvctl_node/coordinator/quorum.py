@@ -8,8 +8,6 @@ Each node's reply is counted once, in every group that contains the node. A grou
 node per preference-list entry: the primary or its fallback (see `replica_plan`). A late reply from
 a primary that was replaced by a fallback is therefore ignored. Like riak_kv's `put_core` and
 `get_core`, a quorum only counts and sends no messages.
-
-During and after a bypass, a request also waits for certain primaries (`AwaitingQuorum`).
 """
 
 from __future__ import annotations
@@ -47,8 +45,6 @@ class Quorum:
     inconclusive: Mapping[str, bool] = {}
     """Maps each failed node that did respond, but not authoritatively, to whether it had a record.
     """
-    awaited: Sequence[str] = ()
-    """The nodes whose replies are needed even if every group has enough."""
 
     def __init__(self, groups: Sequence[QuorumGroup], nodes: Collection[str]) -> None:
         """Create a tally for all contacted `nodes`. Nodes outside every group do not count."""
@@ -83,22 +79,10 @@ class Quorum:
         """Record that `node` rejected the request, is unreachable or is not authoritative."""
         if self.is_waiting_for(node):
             self.failed.append(node)
-            self._update_is_missed()
-
-    def add_successor(self, failed: str, node: str) -> None:
-        """Wait for `node` too, which takes over the preference-list entry of a failed node."""
-        self.nodes = [*self.nodes, node]
-        self.groups = [
-            group._replace(nodes=[*group.nodes, node]) if failed in group.nodes else group
-            for group in self.groups
-        ]
-        self._update_is_missed()
-
-    def _update_is_missed(self) -> None:
-        self.is_missed = any(
-            len(group.nodes) - group.count_members(self.failed) < group.needed
-            for group in self.groups
-        )
+            self.is_missed = any(
+                len(group.nodes) - group.count_members(self.failed) < group.needed
+                for group in self.groups
+            )
 
     def add_inconclusive(self, node: str, *, has_record: bool) -> None:
         """Record a response that is not authoritative, and therefore does not count."""
@@ -129,7 +113,7 @@ class Quorum:
         for group in self.groups:
             counted = [node for node in self.acked if node in group.nodes]
             groups.append(GroupTally(group.needed, group.dc, counted, list(group.nodes)))
-        return Tally(step, groups, list(self.failed), list(self.awaited))
+        return Tally(step, groups, list(self.failed))
 
     @property
     def is_complete(self) -> bool:
@@ -140,42 +124,3 @@ class Quorum:
     def is_pending(self) -> bool:
         """Whether any node that counts toward the quorum has yet to reply."""
         return any(self.is_waiting_for(node) for group in self.groups for node in group.nodes)
-
-
-class AwaitingQuorum(Quorum):
-    """A quorum that is reached only once certain nodes have replied too."""
-
-    def __init__(
-        self,
-        groups: Sequence[QuorumGroup],
-        nodes: Collection[str],
-        awaited: Sequence[str],
-        *,
-        needs_acks: bool,
-    ) -> None:
-        """With `needs_acks`, a failure of an `awaited` node misses the quorum.
-
-        Otherwise, the request then awaits all its other nodes, because a slower primary may be the
-        only current one that is left.
-        """
-        super().__init__(groups, nodes)
-        self.awaited = awaited
-        self._needs_acks = needs_acks
-
-    def add_ack(self, node: str) -> bool:
-        is_counted = super().add_ack(node)
-        self._check_awaited()
-        return is_counted
-
-    def add_failure(self, node: str) -> None:
-        super().add_failure(node)
-        self._check_awaited()
-
-    def _check_awaited(self) -> None:
-        if any(node in self.failed for node in self.awaited):
-            if self._needs_acks:
-                self.is_reached, self.is_missed = False, True
-                return
-            self.awaited = tuple(self.nodes)
-        is_waiting = any(map(self.is_waiting_for, self.awaited))
-        self.is_reached = max(self._remaining) <= 0 and not is_waiting

@@ -24,9 +24,8 @@ response. A client therefore names a range at which it expects the page to be fu
 hash (see `scan_digests`). The rest of this description applies unchanged.
 
 R replicas of every range in the page must respond, or the scan fails with `unavailable`, so a page
-never silently omits a key. Replicas that are catching up after a bypass do not suffice if another
-one timed out. A partial scan returns the page anyway, with a list of the ranges that had no quorum.
-It also returns the readable records of a replica that has corrupt ones.
+never silently omits a key. A partial scan returns the page anyway, with a list of the ranges that
+had no quorum. It also returns the readable records of a replica that has corrupt ones.
 
 Deleted and expired keys are omitted, but only the merge can tell which keys those are, so they
 count toward each replica's limit. If they leave the page less than half full, the coordinator asks
@@ -67,7 +66,6 @@ from kvctl_node.causality.register import ACTOR as REGISTER_ACTOR
 from kvctl_node.causality.register import is_proposal, to_proposal
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel, majority
-from kvctl_node.coordinator.awaited_primaries import may_miss_bypassing_write
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
     Origin,
@@ -299,7 +297,8 @@ class ScanCoordinator(RequestCoordinator):
         if short is not None:
             self.fail(
                 FailureKind.UNAVAILABLE,
-                f"read quorum not met: {self._describe_shortfall(short)}",
+                f"read quorum not met: fewer than R={self._read_quorum()} replicas of range "
+                f"{short} responded",
                 hint=self._hint,
                 cause=FailureCause.SCAN_WITHOUT_QUORUM,
             )
@@ -328,18 +327,6 @@ class ScanCoordinator(RequestCoordinator):
         unreachable = tuple(node for node in queried if node not in responded)
         without_quorum = tuple(self._ranges_without_quorum(horizon))
         self.respond(ScanDone(*page, without_quorum, responded, unreachable))
-
-    def _describe_shortfall(self, partition: int) -> str:
-        needed, group = (
-            self._read_quorum(),
-            self._nodes_to_query(self.here.ring.map.owners[partition]),
-        )
-        has_enough = sum(node in self._pages for node in group) >= needed
-        if has_enough and may_miss_bypassing_write(self.here, group, self._pages, needed):
-            return (
-                f"the replicas of range {partition} that responded are catching up after a bypass"
-            )
-        return f"fewer than R={needed} replicas of range {partition} responded"
 
     def _nodes_to_retry(self) -> list[str]:
         """Return the nodes whose responses a much larger limit would extend."""
@@ -392,12 +379,9 @@ class ScanCoordinator(RequestCoordinator):
         unverified = frozenset[int]().union(*unproven.values())
         last = len(owners) - 1 if horizon is None else horizon.partition
         satisfied: set[tuple[str, ...]] = set()
-        is_any_lagging = bool(self.here.liveness.slow_nodes.lagging)
         for partition in range(self._request.partition, last + 1):
             group = self._nodes_to_query(owners[partition])
-            if is_any_lagging and may_miss_bypassing_write(self.here, group, self._pages, needed):
-                yield partition
-            elif partition in unverified:
+            if partition in unverified:
                 if (
                     sum(
                         partition not in unproven[replica]

@@ -358,6 +358,8 @@ class Node:
         if connected:
             self._membership.on_link(peer, now)
             self._consensus.on_link(peer)
+        else:
+            self._membership.on_disconnected(peer)
 
     def on_peer_frame(self, frame: PeerFrame, now: Instant) -> None:
         """Handle the messages in a peer's frame, fencing them if the ring epochs differ."""

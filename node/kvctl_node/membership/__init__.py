@@ -6,9 +6,7 @@
     service                gossip rounds and the five message handlers; ties the modules together
       peer_health_check    direct probes: which peers respond, and how promptly
         pace               prompt, late or too late, from the round trips of the probes
-        catch_up           whether a node that peers have bypassed has the writes that it missed
-        slow_nodes         each member's pace and lag, and the sets that follow from them
-        bypass             which slow primaries a request leaves out, and which it must wait for
+      pace_log             the events that report late peers and their causes
       disk_probe           test commits, which show that a slow disk has recovered
       gossip               all members' records, spread by pairwise digest exchange
         member             one record: generation, heartbeat, versioned state and suspicions

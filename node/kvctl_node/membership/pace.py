@@ -16,8 +16,9 @@ from __future__ import annotations
 
 import math
 from collections import deque
+from collections.abc import Iterable
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 SAMPLES: Final = 3
 """The number of samples in a round trip's median, so that one outlier has no effect."""
@@ -25,8 +26,6 @@ COMMITS_PER_WRITE: Final = 2
 """The most commits that a write waits for."""
 QUEUED_COMMITS_MAX: Final = 4
 """The most commits that a probe's round trip is taken to include."""
-REPORT_RATIO: Final = 1.5
-"""The factor by which a late peer's figure must change before it is logged again."""
 FAST_SHARE: Final = 0.2
 """The share of the timeout below which a response time is clearly not late."""
 BURST_S: Final = 0.1
@@ -59,31 +58,21 @@ def next_pace(current: Pace, response_s: float, timeout_s: float) -> Pace:
     return Pace.PROMPT
 
 
-class PaceReport(NamedTuple):
-    """What a node logs about a late peer."""
+def disk_pace(
+    commit_ms: float,
+    timeout_ms: float,
+    *,
+    current: Pace = Pace.PROMPT,
+    late_round_trips_ms: Iterable[float] = (),
+) -> Pace:
+    """Return the pace of a disk whose commits take `commit_ms`. The disk is *slow* unless prompt.
 
-    pace: Pace
-    cause: str
-    """`disk` or `own disk` if the commits of the peer or of this node explain the pace."""
-    figure_ms: int
-    """The duration of those commits, or else the round trip."""
-
-    @classmethod
-    def diagnose(
-        cls, pace: Pace, round_trip_ms: int, commits_ms: tuple[int, int], timeout_ms: int
-    ) -> PaceReport:
-        """Find the cause, given the duration of the peer's commits and of this node's."""
-        for cause, commit_ms in zip(("disk", "own disk"), commits_ms, strict=True):
-            is_late = next_pace(Pace.PROMPT, COMMITS_PER_WRITE * commit_ms, timeout_ms)
-            if is_late or round_trip_ms < QUEUED_COMMITS_MAX * commit_ms:
-                return cls(pace, cause, commit_ms)
-        return cls(pace, "", round_trip_ms)
-
-    def supersedes(self, logged: PaceReport) -> bool:
-        """Return whether this report differs enough from the last one to be logged."""
-        low_ms, high_ms = sorted((self.figure_ms, logged.figure_ms))
-        is_alike = (self.pace, self.cause) == (logged.pace, logged.cause)
-        return not is_alike or high_ms > REPORT_RATIO * low_ms
+    A disk is slow if its commits make the node late by themselves, or if they can explain one of
+    the late round trips to or from the node. `current` is the disk's previous pace, if known.
+    """
+    pace = next_pace(current, COMMITS_PER_WRITE * commit_ms, timeout_ms)
+    explains_lateness = any(ms < QUEUED_COMMITS_MAX * commit_ms for ms in late_round_trips_ms)
+    return max(pace, Pace.LATE) if explains_lateness else pace
 
 
 class RoundTrips:

@@ -15,9 +15,6 @@ from kvctl_node.protocol.admin_messages import AdminCommand
 VALUE_PREVIEW_BYTES = 24
 """The facts keep this much of each plain value, and one more byte if it is longer."""
 
-BYPASSED = "bypassed"
-"""The `AwaitReason.state` of the nodes that a request bypasses."""
-
 Step = Literal["read", "write", "repair", "prepare", "accept"]
 
 
@@ -60,8 +57,6 @@ class Tally(msgspec.Struct, frozen=True):
     groups: list[GroupTally]
     failed: list[str]
     """The nodes that the coordinator had stopped waiting for."""
-    awaited: list[str] = []
-    """The primaries whose replies were needed besides the quorum, because of a bypass."""
 
     @property
     def counted(self) -> set[str]:
@@ -70,15 +65,6 @@ class Tally(msgspec.Struct, frozen=True):
     @property
     def is_reached(self) -> bool:
         return all(len(group.counted) >= group.needed for group in self.groups)
-
-
-class AwaitReason(msgspec.Struct, frozen=True):
-    """The nodes because of which a request waits for more replicas than its quorum."""
-
-    state: str
-    """`bypassed` if the request bypasses them. Otherwise, they are primaries that may lack a write,
-    because they are `catching up` or still `too late`."""
-    nodes: tuple[str, ...]
 
 
 class RequestFacts(msgspec.Struct, kw_only=True):
@@ -103,10 +89,6 @@ class RequestFacts(msgspec.Struct, kw_only=True):
     """The primaries that the coordinator left out as unreachable, and the unreachable `others`."""
     timed_out: bool
     """Whether the coordinator responded because its deadline had passed."""
-    bypassed: list[str] = []
-    """The reachable primaries that the coordinator left out because they are too late."""
-    await_reason: AwaitReason | None = None
-    """Why the tallies have `awaited` nodes, or None if they have none."""
     transitional: list[str] = []
     """The members that are joining or leaving."""
     old_and_new: tuple[tuple[str, ...], tuple[str, ...]] | None = None

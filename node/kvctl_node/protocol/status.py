@@ -77,9 +77,6 @@ class PeerSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     pace: str = ""
     """`prompt`, `late` (two round trips may exceed the replica timeout), `too late` (one may), or
     "" if the peer is unreachable or the node's release does not measure it."""
-    lag: str = ""
-    """`straggler` if the node may bypass the peer, `catching up` if the peer reports that it may
-    lack writes because of a bypass, or else ""."""
     commit_ms: int | None = None
     """The duration of the peer's commits, as it last reported. None if the peer is unreachable or
     the node's release does not relay it."""
@@ -111,8 +108,6 @@ class MemberBelief(msgspec.Struct, frozen=True, kw_only=True):
     """`late` or `too late` if the member is reachable but responds that slowly, or else ""."""
     round_trip_ms: int | None = None
     """The member's round trip, as in `PeerSnapshot`, if `pace` is set."""
-    catching_up: bool = False
-    """Whether the member is reachable, and its `lag` in `PeerSnapshot` is `catching up`."""
 
 
 class TrafficSnapshot(msgspec.Struct, frozen=True, kw_only=True):

@@ -90,13 +90,13 @@ class TaskRunner:
         return {node: responses[node, id_] for node, id_ in responses}
 
     def wait_for(
-        self, awaited: set[Awaited], expected: type[A], *, timeouts: int = 1
+        self, awaited: set[Awaited], expected: type[A], *, timeout_s: float | None = None
     ) -> Task[dict[Awaited, A]]:
-        """Return the `awaited` responses that arrive within `timeouts` times the timeout."""
+        """Return the `awaited` responses that arrive within `timeout_s`, or the usual timeout."""
         responses: dict[Awaited, A] = {}
         self._awaited, self._responses, self._expected = awaited, responses, expected
         if awaited:
-            yield self.now.monotonic_s + timeouts * self._timeout_s
+            yield self.now.monotonic_s + (timeout_s or self._timeout_s)
         self._awaited = set()
         return responses
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection
 from unittest.mock import Mock
 
@@ -20,8 +19,7 @@ from kvctl_node.protocol.status import PeerSnapshot
 
 PROMPT = PeerSnapshot(reachable=True, round_trip_ms=1, pace="prompt")
 LATE = PeerSnapshot(reachable=True, round_trip_ms=1000, pace="late")
-STRAGGLER = PeerSnapshot(reachable=True, round_trip_ms=30_000, pace="too late", lag="straggler")
-CATCHING_UP = replace(PROMPT, lag="catching up")
+TOO_LATE = PeerSnapshot(reachable=True, round_trip_ms=30_000, pace="too late")
 N2_IS_LATE = "n2 is late: n1, n3, n4, n5 measure a round trip of 1s"
 
 
@@ -42,7 +40,6 @@ def measuring(engine: LabEngine, *, silent: Collection[str] = (), **peers: PeerS
                 views[node.id][name],
                 pace=seen[name].pace.removeprefix("prompt"),
                 round_trip_ms=seen[name].round_trip_ms,
-                catching_up=seen[name].lag == "catching up",
             )
     timeout_ms = engine.config.timing.replica_timeout_ms
     report = with_lateness(replace(status, nodes=tuple(nodes)), timeout_ms)
@@ -59,12 +56,6 @@ def kvctl(engine: LabEngine, *words: str) -> CommandResult:
     result = run_on_engine(engine, words, b"")
     assert result.code == 0, result.stderr
     return result
-
-
-def bypasses(engine: LabEngine, *keys: str) -> dict[str, str]:
-    """Return the fallback nodes that `where` names for each bypassed replica."""
-    notes = [line for line in kvctl(engine, "where", *keys).stderr.splitlines() if "bypass" in line]
-    return {note.split()[0]: note.rpartition(" use ")[2] for note in notes}
 
 
 def nodes_of(engine: LabEngine, key: str) -> list[str]:
@@ -89,31 +80,13 @@ def test_a_majority_of_late_nodes_shares_a_note(command: str) -> None:
 
 
 def test_gossip_shows_the_round_trip_of_a_late_peer_and_blames_the_node() -> None:
-    measuring(engine := cluster(), n2=STRAGGLER)
+    measuring(engine := cluster(), n2=TOO_LATE)
     assert kvctl(engine, "gossip").stdout.count(b"up (late 30s)") == 4
     measuring(engine := cluster(), n2=LATE)
     assert kvctl(engine, "gossip").stderr == f"{N2_IS_LATE}\n"
     plain = kvctl(engine, "gossip", "-o", "plain")
     assert plain.stdout.splitlines()[0] == b"n1\tup\tup (late 1s)\tup\tup\tup"
     assert plain.stderr == ""
-
-
-@pytest.mark.parametrize(("command", "cells"), [("status", 1), ("gossip", 4)])
-def test_a_catch_up_is_shown_in_the_table_and_in_json(command: str, cells: int) -> None:
-    measuring(engine := cluster(), n2=CATCHING_UP, n3=STRAGGLER)
-    table = kvctl(engine, command)
-    assert table.stdout.count(b"up (catching up)") == cells
-    assert "n2 is catching up after a bypass" in table.stderr
-    document = json.dumps(json.loads(kvctl(engine, command, "-o", "json").stdout))
-    assert document.count('"catching_up"') == document.count('"catching_up": true') == cells
-
-
-def test_where_notes_a_catch_up_only_of_a_replica_that_requests_wait_for() -> None:
-    for position, key, is_noted in [(0, "k", True), (3, "k", False), (0, "lock", False)]:
-        engine = cluster("linearizable=lock")
-        node = nodes_of(engine, key)[position]
-        measuring(engine, **{node: CATCHING_UP})
-        assert (f"{node} is catching up" in kvctl(engine, "where", key).stderr) == is_noted
 
 
 def test_a_heartbeat_counter_is_followed_by_any_state_other_than_up_and_prompt() -> None:
@@ -149,62 +122,17 @@ def test_a_prompt_cluster_gets_no_note_and_no_health_check(words: tuple[str, ...
     assert kvctl(engine, *words).stderr == ""
 
 
-def test_where_names_the_fallback_node_that_replaces_a_straggler() -> None:
+def test_where_suggests_fallback_nodes_only_for_a_replica_that_does_not_respond() -> None:
     engine = cluster()
-    primary, _, _, fallback, _ = nodes_of(engine, "k")
-    measuring(engine, **{primary: STRAGGLER})
-    assert bypasses(engine, "k") == {primary: fallback}
-    assert f"{primary} is too late: " in kvctl(engine, "where", "k").stderr
-    assert kvctl(engine, "where", "k", "-o", "plain").stderr == ""
-
-
-def test_where_names_a_straggler_whose_measurements_do_not_make_it_late() -> None:
-    engine = cluster()
-    primary = nodes_of(engine, "k")[0]
-    measuring(engine, **{primary: replace(STRAGGLER, round_trip_ms=None)})
-    assert f"{primary} is too late; " in kvctl(engine, "where", "k").stderr
-
-
-def test_where_lists_the_fallback_nodes_of_all_keys_except_linearizable_ones() -> None:
-    measuring(engine := cluster("linearizable=lock"), n2=STRAGGLER)
-    keys, locks = ([f"{prefix}{number}" for number in range(12)] for prefix in ("k", "lock"))
-    fallbacks = {nodes[3] for key in keys if "n2" in (nodes := nodes_of(engine, key))[:3]}
-    assert len(fallbacks) > 1
-    assert bypasses(engine, *locks) == {}
-    assert bypasses(engine, *locks, *keys) == {"n2": ", ".join(sorted(fallbacks))}
-
-
-@pytest.mark.parametrize(
-    ("mode", "position", "pace"),
-    [("strict", 0, STRAGGLER), ("sloppy", 0, LATE), ("sloppy", 3, STRAGGLER)],
-    ids=["strict mode", "not a straggler", "not a primary"],
-)
-def test_where_reports_no_bypass_that_requests_would_not_make(mode, position, pace) -> None:
-    engine = cluster(f"mode={mode}")
-    measuring(engine, **{nodes_of(engine, "k")[position]: pace})
-    assert bypasses(engine, "k") == {}
-
-
-def test_where_tells_an_unreachable_replica_from_a_straggler_that_misses_the_poll() -> None:
-    engine = cluster()
-    straggler, absent, _, _, second_fallback = nodes_of(engine, "k")
-    measuring(engine, silent=(straggler, absent), **{straggler: STRAGGLER})
-    assert bypasses(engine, "k") == {straggler: second_fallback}
-    assert (
-        f"--without {','.join(sorted([straggler, absent]))}`" in kvctl(engine, "where", "k").stderr
-    )
-
-
-def test_where_does_not_bypass_the_only_replica_in_a_data_center() -> None:
-    engine = cluster("dc=aaabb", "replicas.a=2", "replicas.b=1", "n=3", "r=2", "w=2")
-    [only] = {"n4", "n5"}.intersection(nodes_of(engine, "k")[:3])
-    measuring(engine, **{only: STRAGGLER})
-    assert bypasses(engine, "k") == {}
+    slow, absent, *_ = nodes_of(engine, "k")
+    measuring(engine, silent=(absent,), **{slow: TOO_LATE})
+    [note] = kvctl(engine, "where", "k").stderr.splitlines()
+    assert f"--without {absent}`" in note
 
 
 @pytest.mark.parametrize(("state", "is_late"), [({}, False), ({"n2": LATE}, True)])
-@pytest.mark.parametrize("setting", ["mode=sloppy", "mode=strict", "w=1"])
-def test_gossip_explains_lateness_and_bypasses_only_where_they_apply(
+@pytest.mark.parametrize("setting", ["mode=sloppy", "mode=strict"])
+def test_gossip_explains_lateness_and_fallback_nodes_only_where_they_apply(
     monkeypatch: pytest.MonkeyPatch, setting: str, state: dict[str, PeerSnapshot], is_late: bool
 ) -> None:
     measuring(engine := cluster(setting), **state)
@@ -214,4 +142,4 @@ def test_gossip_explains_lateness_and_bypasses_only_where_they_apply(
     text = kvctl(engine, "gossip", "--explain").stderr
     assert ("replica timeout" in text) == is_late
     assert ("after `late` is the round trip" in text) == is_late
-    assert ("bypass" in text) == (is_late and setting == "mode=sloppy")
+    assert ("No fallback node replaces" in text) == (is_late and setting == "mode=sloppy")

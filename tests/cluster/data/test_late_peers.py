@@ -1,4 +1,4 @@
-"""Stragglers among real processes: they are bypassed, and read correctly after the heal."""
+"""Slow replicas among real processes: a fallback node replaces them only once they are dead."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 
 import kvctl
-from kvctl.engine.lateness import lateness_of
 from kvctl.engine.up_options import UpOptions
 from kvctl_node.config import TimingConfig
 from tests.cluster.fast_timing import fast_config
@@ -18,30 +17,28 @@ from tests.support.waiting import attempts
 pytestmark = pytest.mark.slow
 
 TIMEOUT_MS = 500
-STRAGGLERS = {"n1", "n2"}
+SLOW_NODES = {"n1", "n2"}
 
 
-def test_stragglers_are_bypassed_and_return_the_missed_write_after_the_heal() -> None:
+def test_slow_replicas_fail_a_write_until_they_are_killed() -> None:
     config = fast_config(UpOptions(nodes=5))
     timing = TimingConfig(replica_timeout_ms=TIMEOUT_MS, gossip_interval_ms=250)
     with kvctl.Cluster(config=replace(config, timing=timing)) as cluster:
         keys = (f"k{number}" for number in count())
-        key = next(key for key in keys if {*cluster.where(key).primaries} >= STRAGGLERS)
+        key = next(key for key in keys if {*cluster.where(key).primaries} >= SLOW_NODES)
         client = cluster.client()
-        with cluster._open() as engine:
-            engine.hold_hints(True)
+        [coordinator] = {*cluster.where(key).primaries} - SLOW_NODES
         cluster.link("n1<>*,n2<>*", delay="300ms")
-        for _ in attempts("n1 and n2 to be stragglers"):
-            if lateness_of(cluster.status(), TIMEOUT_MS).bypassable == STRAGGLERS:
+        for _ in attempts("n1 and n2 to be too late"):
+            if {
+                node.id for node in cluster.status().nodes if node.pace == "too late"
+            } == SLOW_NODES:
                 break
-        for _ in attempts("a write that bypasses both"):
+        with pytest.raises(kvctl.IndeterminateError):
+            client.put(key, "v", via=coordinator, blind=True)
+        cluster.kill(*SLOW_NODES)
+        for _ in attempts("fallback nodes to replace both"):
             with suppress(kvctl.StoreError):
-                if {*client.put(key, "v", w=3).hinted.values()} == STRAGGLERS:
-                    break
-        cluster.heal()
-        for _ in attempts("n1 to serve a read"):
-            with suppress(kvctl.UnavailableError):
-                result = client.get(key, via="n1")
+                written = client.put(key, "v", via=coordinator, w=3)
                 break
-    assert {*result.values} == {b"v"}
-    assert {*result.replied} - STRAGGLERS, "the stragglers answered on their own"
+    assert {*written.hinted.values()} == SLOW_NODES

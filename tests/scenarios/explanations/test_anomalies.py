@@ -327,14 +327,12 @@ def test_overlap_is_mentioned_only_if_a_read_could_miss_a_write():
     assert "R+W" not in cluster.read(first, mode="strict").prose
 
 
-@pytest.mark.slow
-def test_a_bypass_is_told_apart_from_an_unreachable_replica() -> None:
-    cluster = ExplainedCluster(5, mode="sloppy")
-    coordinator, straggler, awaited = cluster.ring.owners[cluster.ring.partition_of(KEY)]
-    for peer in cluster.names:
-        cluster.network.quality[straggler, peer] = LinkQuality(delay_s=2.4)
-    cluster.run_for(10)
-    write = cluster.write(coordinator, "v")
-    counted, activity = write.rows[straggler]
-    assert counted == "no" and activity.endswith(f"responding to {coordinator} too late")
-    assert f"also had to wait for {awaited}," in write.prose
+@pytest.mark.parametrize("is_found", [False, True])
+def test_unread_fallbacks_matter_if_a_key_or_a_replica_is_missing(is_found: bool) -> None:
+    cluster = ExplainedCluster(5, mode="strict")
+    coordinator, _, absent = cluster.ring.owners[cluster.ring.partition_of(KEY)]
+    if is_found:
+        cluster.write(coordinator, "old", w=3)
+        cluster.kill(absent)
+        cluster.run_for(0.1)
+    assert "on fallback nodes" in cluster.read(coordinator).prose

@@ -1,4 +1,4 @@
-"""What a node reports about paces and lags: to its peers, in its snapshot, and in its events."""
+"""What a node reports about paces: to its peers, in its snapshot, and in its events."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ import pytest
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.errors import UnavailableError
 from kvctl_node.membership.disk_probe import TEST_INTERVAL_S, DiskProbe
-from kvctl_node.membership.pace import Pace, PaceReport
+from kvctl_node.membership.pace import Pace
+from kvctl_node.membership.pace_log import PaceReport
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import FailureCause
-from kvctl_node.protocol.peer_messages import Lag, Ping, PingAck
+from kvctl_node.protocol.peer_messages import Ping, PingAck, ReplicaPut
 from tests.scenarios.repair.helpers import watch
-from tests.scenarios.requests.pinned_paces import LATE_S, PinnedCluster
+from tests.scenarios.requests.pinned_paces import LATE_S, TOO_LATE_S, PinnedCluster
 
 
 def next_ack(cluster, receiver):
@@ -37,12 +38,12 @@ def events_of(cluster, *kinds):
 @pytest.mark.parametrize(
     ("commits_s", "late_peers", "expected"),
     [
-        pytest.param((0.0, 0.0), (), (0, 4, True, Lag.NONE), id="healthy"),
-        pytest.param((0.0, 0.0), ("n2", "n3", "n4"), (0, 1, True, Lag.NONE), id="one prompt peer"),
-        pytest.param((0.0, 0.0), ("n2", "n3", "n4", "n5"), (0, 0, False, Lag.NONE), id="none"),
-        pytest.param((9.0, 0.25), (), (250, 0, True, Lag.NONE), id="disk is not fast"),
-        pytest.param((0.4, 0.5), (), (400, 0, False, Lag.NONE), id="disk is late"),
-        pytest.param((1.0, 1.0), (), (1000, 0, False, Lag.STRAGGLER), id="disk is too late"),
+        pytest.param((0.0, 0.0), (), (0, 4), id="healthy"),
+        pytest.param((0.0, 0.0), ("n2", "n3", "n4"), (0, 1), id="one prompt peer"),
+        pytest.param((0.0, 0.0), ("n2", "n3", "n4", "n5"), (0, 0), id="none"),
+        pytest.param((9.0, 0.25), (), (250, 0), id="disk is not fast"),
+        pytest.param((0.4, 0.5), (), (400, 0), id="disk is late"),
+        pytest.param((1.0, 1.0), (), (1000, 0), id="disk is too late"),
     ],
 )
 def test_probe_response_describes_its_sender(commits_s, late_peers, expected):
@@ -51,41 +52,20 @@ def test_probe_response_describes_its_sender(commits_s, late_peers, expected):
     cluster.report(*late_peers, round_trip_s=LATE_S)
     cluster.hosts["n1"].storage.commit_durations_s = commits_s
     ack = next_ack(cluster, "n2")
-    assert (ack.commit_ms, ack.fast_peers, ack.has_prompt_peer, ack.lag) == expected
+    assert (ack.commit_ms, ack.fast_peers) == expected
     assert cluster.node("n1").snapshot(cluster.now).commit_ms == ack.commit_ms
-
-
-@pytest.mark.parametrize("options", [{"nodes": 3}, {"w": 1}, {"mode": "strict"}], ids=str)
-def test_slow_disk_reports_no_lag_if_it_cannot_be_bypassed(options):
-    cluster = PinnedCluster(**options)
-    cluster.report("n2")
-    cluster.hosts["n1"].storage.commit_durations_s = (1.0, 1.0)
-    assert next_ack(cluster, "n2").lag == Lag.NONE
-
-
-def test_writes_are_withheld_from_a_straggler_and_until_its_last_hint_is_delivered():
-    cluster = PinnedCluster()
-    handoff = cluster.node("n1").parts.handoff
-    handoff.set_paused(True)
-    cluster.make_stragglers("n2")
-    assert next_ack(cluster, "n2").withholds_writes
-    cluster.ask(cluster.request("put", next(cluster.keys_on("n2", "n3", "n4", fallback="n1"))))
-    cluster.report("n2")
-    assert next_ack(cluster, "n2").withholds_writes
-    assert not next_ack(cluster, "n3").withholds_writes
-    handoff.set_paused(False)
-    assert cluster.run_until(lambda: not handoff.count, 5)
-    assert not next_ack(cluster, "n2").withholds_writes
 
 
 def test_cluster_is_not_clean_with_a_hint_or_a_peer_that_is_too_late():
     cluster = PinnedCluster(4)
     parts = cluster.node("n1").parts
     assert cluster.run_until(lambda: parts.membership.is_cluster_clean, 10)
-    cluster.make_stragglers("n2")
+    cluster.report("n2", round_trip_s=TOO_LATE_S)
     assert cluster.run_until(lambda: not parts.membership.is_cluster_clean, 1.1)
     parts.handoff.set_paused(True)
-    cluster.ask(cluster.request("put", next(cluster.keys_on("n2", "n3", "n4"))))
+    cluster.tap = lambda _, target, message: target != "n2" or not isinstance(message, ReplicaPut)
+    cluster.put("n1", next(cluster.keys_on("n1", "n2", "n3")), "v")
+    assert cluster.run_until(lambda: parts.handoff.count > 0, 3)
     cluster.report("n2")
     assert not cluster.run_until(lambda: parts.membership.is_cluster_clean, 3)
     parts.handoff.set_paused(False)
@@ -94,18 +74,18 @@ def test_cluster_is_not_clean_with_a_hint_or_a_peer_that_is_too_late():
 
 def test_snapshot_has_measurements_only_of_reachable_peers():
     cluster = PinnedCluster()
-    cluster.report("n2", round_trip_s=LATE_S, lag=Lag.CATCHING_UP)
+    cluster.report("n2", round_trip_s=LATE_S)
     cluster.report("n3")
-    cluster.make_stragglers("n4", "n5")
+    cluster.report("n4", "n5", round_trip_s=TOO_LATE_S)
     cluster.liveness.mark_unreachable("n5")
     cluster.liveness.on_probe("n5", 1, cluster.now)
     snapshot = cluster.node("n1").snapshot(cluster.now)
     peers = snapshot.peers.values()
-    assert [(peer.reachable, peer.pace, peer.round_trip_ms, peer.lag) for peer in peers] == [
-        (True, "late", 1000, "catching up"),
-        (True, "prompt", 1, ""),
-        (True, "too late", 3000, "straggler"),
-        (False, "", None, ""),
+    assert [(peer.reachable, peer.pace, peer.round_trip_ms) for peer in peers] == [
+        (True, "late", 1000),
+        (True, "prompt", 1),
+        (True, "too late", 3000),
+        (False, "", None),
     ]
     assert [peer.unanswered_ms for peer in peers] == [None, None, None, 0]
     assert all(0 < peer.heard_ms <= 100 for peer in peers)
@@ -128,6 +108,16 @@ def test_each_change_of_pace_is_one_event_and_needs_no_further_round():
     cluster.run_for(1.1)
     [(_, prompt)] = events_of(cluster, "peer_prompt")
     assert prompt["peer"] == "n2" and prompt["round_trip_ms"] < 10
+
+
+def test_peer_that_is_still_late_after_its_restart_is_logged_again():
+    cluster = PinnedCluster(2, r=1, w=1)
+    cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.9)
+    cluster.run_for(5)
+    cluster.stop("n2")
+    cluster.start("n2")
+    cluster.run_for(6)
+    assert [kind for kind, _ in events_of(cluster, "peer_late", "peer_prompt")] == ["peer_late"] * 2
 
 
 def test_a_late_peer_is_logged_again_only_if_its_figure_or_cause_changes():
@@ -208,7 +198,7 @@ def test_idle_node_probes_each_prompt_peer_only_once_per_round():
 def test_disk_is_tested_after_an_interval_if_its_last_commit_was_slow(commits_s, test_commits):
     parts = PinnedCluster(4).node("n1").parts
     storage = Mock(commit_durations_s=commits_s)
-    probe = DiskProbe(storage, parts.ring, parts.membership.liveness)
+    probe = DiskProbe(storage, parts.ring, 2000)
     for now_s in (0.0, TEST_INTERVAL_S - 1):
         probe.on_round(Instant(now_s, 0))
     assert not storage.sync.called

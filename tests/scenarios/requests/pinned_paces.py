@@ -6,7 +6,7 @@ responses with sequence numbers so high that it ignores the real ones from then 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import count, islice
 
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.membership.pace import SAMPLES
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutKind
-from kvctl_node.protocol.peer_messages import Lag, PingAck
+from kvctl_node.protocol.peer_messages import PingAck
 
 PROMPT_S, LATE_S, TOO_LATE_S = 0.001, 1.0, 3.0
 """Round trips that give each pace."""
@@ -32,27 +32,11 @@ class PinnedCluster(SimulatedCluster):
 
     def report(self, *peers: str, round_trip_s: float = PROMPT_S, **fields) -> None:
         """Make n1 believe that `peers` have this round trip, and these fields in `PingAck`."""
-        usual = {"lag": Lag.NONE, "fast_peers": len(self.hosts) - 1, "withholds_writes": True}
+        usual = {"fast_peers": len(self.hosts) - 1}
         for peer in peers:
             for seconds in islice(self._seconds, SAMPLES):
                 ack = PingAck(2**60 + seconds, 1, 1, "", 0, **usual | fields)
                 self.liveness.on_round_trip(peer, ack, round_trip_s, Instant(seconds, 0))
-
-    def make_stragglers(self, *names: str) -> None:
-        """Make n1 believe that these nodes are stragglers, which may include itself."""
-        if "n1" in names:
-            self.report(*self.liveness.peers, round_trip_s=TOO_LATE_S)
-            self.liveness.update_lag(self.now, can_be_bypassed=True)
-        peers = [name for name in names if name != "n1"]
-        self.report(*peers, round_trip_s=TOO_LATE_S, lag=Lag.STRAGGLER, fast_peers=0)
-
-    def make_catching_up(self, *names: str) -> None:
-        """Make n1 believe that these nodes are catching up, and that every peer is prompt."""
-        if "n1" in names:
-            self.make_stragglers("n1")
-        for peer in self.liveness.peers:
-            self.report(peer, lag=Lag.CATCHING_UP if peer in names else Lag.NONE)
-        self.liveness.update_lag(self.now, can_be_bypassed=True)
 
     def stop(self, *names: str) -> None:
         for name in names:
@@ -80,7 +64,3 @@ class PinnedCluster(SimulatedCluster):
         self.run_until(lambda: request.id in self.replies, PATIENCE_S)
         self.tap = None
         return self.replies.get(request.id)
-
-    def indispensable_peers(self, build: Callable[[], ClientGet | ClientPut]) -> list[str]:
-        """Return the peers whose silence keeps n1 from answering a request promptly."""
-        return [peer for peer in self.liveness.peers if self.ask(build(), peer) is None]

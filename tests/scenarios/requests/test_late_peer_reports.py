@@ -19,7 +19,6 @@ from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.schemas.cluster import BeliefDocument
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.scenarios.repair.helpers import events
-from tests.scenarios.requests.test_bypass import bypassed_write, hold_hints, set_links
 from tests.scenarios.requests.test_late_peers import LateCluster
 from tests.simulation.slow_nodes.answers import Stage, apply_stage, between
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -92,25 +91,6 @@ def test_node_that_misses_the_poll_is_late_by_its_peers_reports():
     assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == expected
     del snapshots["n2"]
     assert [*describe_lateness(find_lateness(snapshots, 2000), 5)] == expected
-    assert find_lateness(snapshots, 2000).bypassable == {"n2"}
-
-
-def test_catch_up_is_reported_only_between_the_bypass_and_the_delivery_of_its_hints():
-    def reported():
-        view = cluster.node("n3").snapshot(cluster.now).members
-        by_gossip = {name for name, member in view.items() if member.catching_up}
-        assert find_lateness(snapshots_of(cluster), 2000).catching_up == by_gossip
-        return by_gossip
-
-    cluster, _ = bypassed_write()
-    assert reported() == {"n1", "n2"}
-    assert headline(view_of(cluster)).startswith("n1,n2 are catching up")
-    cluster.slow_down("link", 1.2, "n1")
-    assert reported() == {"n2"}
-    assert "n2 is catching up" in headline(view_of(cluster))
-    hold_hints(cluster, held=False)
-    set_links(cluster, {}, 15)
-    assert not reported()
 
 
 def test_late_majority_is_described_in_one_sentence():
@@ -153,13 +133,13 @@ def test_gossip_document_has_a_pace_only_for_a_late_peer():
     assert not prompt.keys() & {"pace", "round_trip_ms"}
 
 
-def test_dashboard_names_the_late_node_and_walks_around_it():
+def test_dashboard_names_the_late_node_and_keeps_it_in_the_walk():
     cluster = LateCluster()
     cluster.slow_down("link", 1.5, "n2")
     view = view_of(cluster)
     assert headline(view).startswith("n2 is late (3")
     key = next(key for key in "abcdefgh" if "n2" in walk_key(view, key).primaries)
-    assert [slot.primary for slot in walk_key(view, key).slots if slot.hinted] == ["n2"]
+    assert not any(slot.hinted for slot in walk_key(view, key).slots)
 
 
 def test_a_short_header_does_not_count_the_fault_as_a_second_problem():
@@ -181,7 +161,7 @@ def test_dashboard_promises_nothing_under_random_loss():
 @pytest.mark.parametrize(
     ("victims", "others", "fails"),
     [(NAMES[:2], NAMES[2:], True), (NAMES[:1], NAMES, False), (NAMES[:1], NAMES[2:], False)],
-    ids=["two groups", "straggler", "some links"],
+    ids=["two groups", "one node", "some links"],
 )
 def test_puts_time_out_only_if_no_redirect_avoids_it(mode, victims, others, fails):
     cluster, _ = cluster_with_slow_links(mode, victims, others)
@@ -190,21 +170,21 @@ def test_puts_time_out_only_if_no_redirect_avoids_it(mode, victims, others, fail
     assert any(put.error for put in puts) == fails
 
 
-def test_write_event_tells_a_bypassed_primary_from_an_unreachable_one():
+def test_write_event_lists_only_the_unreachable_primary_as_away():
     cluster = LateCluster()
     key = cluster.key_on("n1", "n2")
     cluster.kill("n1")
     cluster.slow_down("link", 1.5, "n2")
-    cluster.client.put(key, "v")
+    cluster.client.put(key, "v", blind=True)
     [fields] = events(cluster, "key_written")
-    assert (fields["away"], fields["bypassed"]) == (("n1",), ("n2",))
+    assert fields["away"] == ("n1",)
 
 
 @pytest.mark.parametrize("mode", ["sloppy", "strict"])
 @pytest.mark.parametrize(
     ("victims", "others"),
     [(NAMES[:2], NAMES), (NAMES[:3], NAMES), (NAMES[:1], NAMES[2:])],
-    ids=["two stragglers", "three stragglers", "some links"],
+    ids=["two nodes", "three nodes", "some links"],
 )
 def test_prediction_matches_the_requests(mode, victims, others):
     cluster, model = cluster_with_slow_links(mode, victims, others)

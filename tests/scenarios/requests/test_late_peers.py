@@ -1,16 +1,18 @@
-"""Peers that are reachable but late: bypasses, redirects, recovery, and what must not change."""
+"""Peers that are reachable but late: quorums, redirects, recovery, and what must not change."""
 
 from __future__ import annotations
 
-from itertools import count
+from itertools import count, permutations
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.extensions.simulated_cluster.network import LinkQuality
-from kvctl_node.errors import IndeterminateError
+from kvctl_node.coordinator.validation import RequestValidator, deadline_exceeded
+from kvctl_node.errors import IndeterminateError, UnavailableError
 from kvctl_node.membership.local_health import WARM_UP_ROUNDS, LocalHealth
 from kvctl_node.protocol.client_messages import (
     ClientConditionalPut,
@@ -18,7 +20,9 @@ from kvctl_node.protocol.client_messages import (
     ClientGet,
     ClientPut,
     ClientUpdate,
+    Failed,
 )
+from tests.simulation.slow_nodes.answers import Stage, apply_stage, between, draw_slow_fault, names
 from tests.simulation.slow_nodes.lasting_faults import LastingFault, inject
 
 pytestmark = pytest.mark.slow
@@ -54,18 +58,89 @@ class LateCluster(SimulatedCluster):
 
 
 @pytest.mark.parametrize("kind", ["link", "disk"])
-def test_writes_and_reads_bypass_two_late_primaries(kind):
+def test_one_slow_primary_fails_no_request(kind):
     cluster = LateCluster()
-    key = cluster.key_on("n1", "n2")
-    cluster.slow_down(kind, 1.5, "n1", "n2")
+    key = cluster.key_on("n1")
+    cluster.slow_down(kind, 1.5, "n1")
     for value in (b"first", b"second"):
-        written = cluster.client.put(key, value, w=3)
-        assert sorted(written.hinted.values()) == ["n1", "n2"]
+        assert not cluster.client.put(key, value).degraded
         assert cluster.client.get(key).values == (value,)
     assert cluster.failed_attempts() == 0, "a redirect is not a failure"
 
 
-def test_read_asks_a_bypassed_primary_if_the_fallback_lacks_the_key():
+@pytest.mark.parametrize("remedy", ["kill", "isolate"])
+def test_fallback_replaces_a_slow_primary_only_once_it_is_unreachable(remedy):
+    cluster = LateCluster()
+    key = cluster.key_on("n1", "n2", "n3")
+    cluster.slow_down("link", 1.2, "n1", "n2")
+    with pytest.raises(IndeterminateError, match="no acknowledgment from n1, n2"):
+        cluster.client.put(key, "v", via="n3", blind=True)
+    for name in ("n1", "n2"):
+        cluster.kill(name) if remedy == "kill" else cluster.isolate([name])
+    cluster.run_for(6)
+    assert sorted(cluster.client.put(key, "v", via="n3", w=3).hinted.values()) == ["n1", "n2"]
+
+
+def hold_hints(cluster):
+    for name in cluster.running():
+        cluster.node(name).parts.handoff.set_paused(True)
+
+
+def pass_through(cluster, *stages):
+    for stage in stages:
+        apply_stage(cluster, stage)
+        cluster.run_for(stage.seconds)
+
+
+@pytest.mark.sample("1", "2", ci=["3", "4", "5"])
+@pytest.mark.parametrize("seed", range(1, 21))
+def test_request_waits_only_for_its_quorum_after_a_slow_fault(seed):
+    fault = draw_slow_fault(seed)
+    cluster = LateCluster(fault.nodes, dc=fault.dcs, seed=seed)
+    hold_hints(cluster)
+    keys = [b"k%d" % number for number in range(10)]
+    for stage in fault.stages:
+        pass_through(cluster, stage)
+        with cluster.client.batch() as batch:
+            for key in keys:
+                batch.put(key, "slow")
+    pass_through(cluster, Stage(6))
+    for key in keys:
+        primaries = cluster.ring.owners_of(cluster.ring.partition_of(key))
+        for coordinator, silent in permutations(primaries[:3], 2):
+            cluster.tap = lambda sender, *_, silent=silent: sender != silent
+            cluster.client.put(key, "healed", via=coordinator, blind=True, timeout_s=0.2)
+            assert b"healed" in cluster.client.get(key, via=coordinator, timeout_s=0.2).values
+
+
+def test_restart_after_a_slow_fault_causes_no_stale_read():
+    cluster = LateCluster()
+    key = cluster.key_on("n1", "n2", "n3")
+    cluster.client.put(key, "old", w=3)
+    hold_hints(cluster)
+    cluster.slow_down("link", 1.2, "n1", "n2")
+    outcome = cluster.put("n3", key.decode(), "new")
+    pass_through(cluster, Stage(5))
+    cluster.kill("n1")
+    cluster.start("n1")
+    cluster.run_for(2)
+    pass_through(cluster, Stage(0, between(["n3"], ["n1"], 0.1)))
+    assert isinstance(outcome, Failed) or cluster.client.get(key, via="n1").values == (b"new",)
+
+
+def test_local_write_never_waits_for_another_data_center():
+    cluster = LateCluster(dc="aaaabbb")
+    key = cluster.key_on("n1", "n2", "n3")
+    hold_hints(cluster)
+    cluster.slow_down("link", 1.2, "n1")
+    cluster.client.put(key, "v", via="n2")
+    pass_through(cluster, Stage(10, between(names(4), names(7)[4:], 1.2)))
+    cluster.hosts["n3"].storage.full = True
+    written = cluster.client.put(key, "w", via="n1", level="local", timeout_s=0.5)
+    assert sorted(written.acked) == ["n1", "n2"]
+
+
+def test_idle_primaries_with_slow_disks_still_answer_reads():
     cluster = LateCluster()
     key = cluster.key_on("n1", "n2")
     cluster.client.put(key, "old", w=3)
@@ -101,7 +176,7 @@ def test_timeout_names_the_coordinator_only_if_it_is_the_slow_node():
 
 
 @pytest.mark.parametrize("delay_s", [0.35, 0.7, 1.5])
-def test_cluster_that_is_slow_everywhere_neither_redirects_nor_bypasses(delay_s):
+def test_cluster_that_is_slow_everywhere_redirects_nothing(delay_s):
     cluster = LateCluster(latency_s=(0.0005, 0.1))
     cluster.network.default_quality = LinkQuality(delay_s=delay_s)
     cluster.run_for(10)
@@ -112,7 +187,7 @@ def test_cluster_that_is_slow_everywhere_neither_redirects_nor_bypasses(delay_s)
     assert all((put.error is None) == (delay_s < 1) for put in puts)
 
 
-def test_distant_data_center_is_neither_bypassed_nor_preferred():
+def test_distant_data_center_is_not_preferred():
     cluster = LateCluster(dc="aaabbbbb")
     for near in ("n1", "n2", "n3"):
         for far in ("n4", "n5", "n6", "n7", "n8"):
@@ -186,15 +261,15 @@ def test_large_cluster_notices_a_recovery_without_waiting_for_each_turn():
     cluster = LateCluster(21, partitions=32)
     liveness = cluster.node("n1").parts.membership.liveness
     inject(cluster, LastingFault(21, ("n1",), "link", 0.5))
-    assert cluster.run_until(lambda: len(liveness.slow_nodes.late) == 20, 30)
+    assert cluster.run_until(lambda: len(liveness.late) == 20, 30)
     cluster.network.quality.clear()
-    assert cluster.run_until(lambda: not liveness.slow_nodes.late, 2)
+    assert cluster.run_until(lambda: not liveness.late, 2)
 
 
 @pytest.mark.parametrize(
     ("nodes", "is_full", "commits"), [(5, False, 1), (5, True, 0), (3, False, 0)]
 )
-def test_slow_disk_gets_a_test_commit_only_if_it_may_be_bypassed(
+def test_slow_disk_gets_a_test_commit_only_if_writes_may_miss_it(
     nodes, is_full, commits, monkeypatch
 ):
     cluster = LateCluster(nodes)
@@ -217,3 +292,27 @@ def test_peer_that_returns_does_not_extend_the_warm_up_again():
     health.on_peer_reachable("n2", 21)
     health.on_peer_reachable("n3", 20)
     assert not health.warm_up_rounds
+
+
+def test_request_that_expires_while_it_is_forwarded_blames_the_link():
+    cluster = LateCluster()
+    request = cluster.get_request(cluster.key_on(*names(3)).decode())
+    apply_stage(cluster, Stage(0, between(["n4"], names(3), 0.1)))
+    cluster.send("n4", replace(request, deadline_ms=cluster.now.wall_ms + 20))
+    failed = cluster.await_reply(request.id)
+    assert failed.message.startswith("n4 forwarded the request") and "clock" not in failed.hint
+
+
+def test_retry_that_arrives_after_the_deadline_does_not_hide_the_earlier_error(monkeypatch):
+    cluster = LateCluster(3)
+    pass_through(cluster, Stage(10, between(names(3), names(3), 1.2)))
+    validate, started_ms = RequestValidator.validate, cluster.now.wall_ms
+
+    def expire_retries(validator, request, now):
+        if now.wall_ms > started_ms + 1000:
+            return replace(deadline_exceeded(request, now), wall_ms=0)
+        return validate(validator, request, now)
+
+    monkeypatch.setattr(RequestValidator, "validate", expire_retries)
+    with pytest.raises(UnavailableError, match="no response from"):
+        cluster.client.get("k")

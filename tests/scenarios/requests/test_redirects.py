@@ -67,32 +67,32 @@ def late_node():
 
 
 @pytest.fixture(scope="module")
-def straggler():
+def too_late_node():
     return slow_cluster(between(["n1"], names(5), TOO_LATE_S))
 
 
 @pytest.mark.parametrize(
-    ("operation", "fields", "by_late_node", "by_straggler"),
+    ("operation", "fields", "redirected"),
     [
-        ("get", {}, True, True),
-        ("get", {"may_redirect": False}, False, False),
-        ("get", {"r": 1}, False, True),
-        ("get", {"r": 1, **STRICT}, False, False),
-        ("get", {"r": 9}, False, False),
-        ("put", {}, True, True),
-        ("put", {"expires_ms": 2**42}, True, True),
-        ("put", {"w": 1}, True, True),
-        ("put", BLIND, True, True),
-        ("put", {"w": 1, **BLIND}, False, True),
-        ("put", {"w": 1, **BLIND, **STRICT}, False, False),
+        ("get", {}, True),
+        ("get", {"may_redirect": False}, False),
+        ("get", {"r": 1}, False),
+        ("get", {"r": 1, **STRICT}, False),
+        ("get", {"r": 9}, False),
+        ("put", {}, True),
+        ("put", {"expires_ms": 2**42}, True),
+        ("put", {"w": 1}, True),
+        ("put", BLIND, True),
+        ("put", {"w": 1, **BLIND}, False),
+        ("put", {"w": 1, **BLIND, **STRICT}, False),
     ],
 )
-def test_request_is_redirected_if_it_needs_a_late_peer_or_a_straggler(
-    late_node, straggler, operation, fields, by_late_node, by_straggler
+def test_request_is_redirected_if_it_needs_a_late_peer(
+    late_node, too_late_node, operation, fields, redirected
 ):
     key = key_with(late_node, {"n1", "n2", "n3"})
-    assert is_redirected(late_node, operation, key, **fields) == by_late_node
-    assert is_redirected(straggler, operation, key, **fields) == by_straggler
+    assert is_redirected(late_node, operation, key, **fields) == redirected
+    assert is_redirected(too_late_node, operation, key, **fields) == redirected
 
 
 @pytest.mark.parametrize("prefix", ["", "lin:"])
@@ -162,39 +162,26 @@ def increment(cluster, key, **fields):
 
 
 def test_update_is_redirected_only_to_another_primary_and_only_if_its_read_is_delayed():
-    cluster = pinned_cluster()
-    cluster.make_stragglers("n1")
+    cluster = pinned_cluster("n4", "n5")
     cluster.report("n2", "n3", round_trip_s=pinned_paces.TOO_LATE_S, fast_peers=0)
     key = next(cluster.keys_on("n1", "n2", "n3"))
-    assert is_redirected(cluster, "put", key)
     assert cluster.ask(increment(cluster, key, may_redirect=True)).coordinator == "n1"
     cluster = pinned_cluster("n2", "n3")
     assert cluster.ask(increment(cluster, key, may_redirect=True, w=1)).redirect
 
 
-def test_update_is_forwarded_to_the_current_primary_instead_of_a_fallback():
+def test_update_is_forwarded_to_the_last_primary_instead_of_a_fallback():
     cluster = pinned_cluster()
     key = next(cluster.keys_on("n2", "n3", "n4"))
-    cluster.make_stragglers("n2", "n3")
+    cluster.stop("n2", "n3")
     assert cluster.ask(increment(cluster, key)).coordinator == "n4"
-
-
-def test_request_that_awaits_a_late_primary_is_redirected():
-    cluster = pinned_cluster()
-    key = next(cluster.keys_on("n1", "n2", "n3"))
-    cluster.make_catching_up("n1")
-    cluster.report("n2", round_trip_s=pinned_paces.LATE_S)
-    assert not is_redirected(cluster, "get", key, r=1), "n3 is current and prompt"
-    cluster.report("n3", round_trip_s=pinned_paces.LATE_S)
-    assert is_redirected(cluster, "get", key, r=1) and is_redirected(cluster, "put", key, **BLIND)
-    assert not is_redirected(cluster, "put", key, w=1, **BLIND)
 
 
 def test_slow_disk_redirects_a_request_that_needs_no_peer():
     cluster = pinned_cluster()
     cluster.report("n2")
     cluster.hosts["n1"].storage.commit_durations_s = (0.5, 0.5)
-    assert cluster.run_until(lambda: bool(cluster.liveness.slow_nodes.late), 2)
+    assert cluster.run_until(lambda: bool(cluster.liveness.late), 2)
     assert is_redirected(cluster, "get", next(cluster.keys_on("n1", "n2")), r=1)
 
 
@@ -244,7 +231,7 @@ def test_slow_disk_passes_the_check_of_a_client_if_no_peer_is_better():
     cluster = pinned_cluster()
     cluster.report(*cluster.liveness.peers, fast_peers=0)
     cluster.hosts["n1"].storage.commit_durations_s = (0.5, 0.5)
-    assert cluster.run_until(lambda: bool(cluster.liveness.slow_nodes.late), 2)
+    assert cluster.run_until(lambda: bool(cluster.liveness.late), 2)
     assert not is_redirected(cluster, "get", "")
 
 

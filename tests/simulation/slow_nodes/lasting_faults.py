@@ -2,7 +2,8 @@
 
 A run holds one fault on a cluster with default settings. A long-lived client, and a new client for
 each request, send every kind of request on a schedule. The shares that fail are compared with those
-of a run in which the same nodes are killed.
+of a run in which the same nodes are killed. Writes that need two slow replicas are exempt, because
+no fallback node replaces a replica that is reachable.
 
 Run `python -m tests.simulation.slow_nodes --lasting --seeds 50` to try many seeds.
 """
@@ -53,9 +54,11 @@ class LastingFault:
         """Return whether any choice of nodes could serve the request as often as after a kill."""
         if self.kind == "disk" and request in NEW_CLIENT_REQUESTS:
             return False  # A node cannot redirect a request while it is committing.
-        # An increment needs two round trips, and replicas that manage one are not replaced.
-        is_too_slow_for_two = TIMEOUT_S * 0.45 < 2 * self.delay_s < TIMEOUT_S
-        return not (request == "incr" and len(self.victims) > 1 and is_too_slow_for_two)
+        if len(self.victims) == 1 or request not in ("put", "new put", "incr"):
+            return True
+        # A key can have a majority of slow replicas. An increment needs two round trips to them.
+        round_trips = 2 if request == "incr" else 1
+        return round_trips * 2 * self.delay_s < 0.9 * TIMEOUT_S
 
 
 def draw_fault(seed: int) -> LastingFault:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from kvctl_node.coordinator.redirects import Redirector
-from kvctl_node.membership import service
 from kvctl_node.membership.service import MembershipService
 from tests.simulation.slow_nodes.lasting_faults import (
     LastingFault,
@@ -16,6 +15,7 @@ from tests.simulation.slow_nodes.lasting_faults import (
 pytestmark = pytest.mark.slow
 
 SLOW_PROPOSER = LastingFault(3, ("n2",), "link", 0.7)
+SLOW_LINKS = LastingFault(5, ("n2",), "link", 1.5)
 TWO_SLOW_LINKS = LastingFault(5, ("n1", "n2"), "link", 1.5)
 TWO_SLOW_DISKS = LastingFault(5, ("n1", "n2"), "disk", 3.0)
 
@@ -24,6 +24,7 @@ TWO_SLOW_DISKS = LastingFault(5, ("n1", "n2"), "disk", 3.0)
     "fault",
     [
         pytest.param(SLOW_PROPOSER, id="slow proposer"),
+        pytest.param(SLOW_LINKS, marks=pytest.mark.ci, id="slow links"),
         pytest.param(TWO_SLOW_LINKS, marks=pytest.mark.ci, id="two slow links"),
         pytest.param(TWO_SLOW_DISKS, marks=pytest.mark.ci, id="two slow disks"),
         *(
@@ -41,10 +42,9 @@ def test_slow_node_costs_no_more_than_a_dead_one(fault):
     ("owner", "name", "replacement", "fault"),
     [
         (Redirector, "_should_redirect", lambda *_: False, SLOW_PROPOSER),
-        (service, "can_bypass", lambda *_, **__: False, TWO_SLOW_LINKS),
         (MembershipService, "commit_ms", 0, TWO_SLOW_DISKS),
     ],
-    ids=["no redirects", "no bypass", "no report of commits"],
+    ids=["no redirects", "no report of commits"],
 )
 def test_property_catches_a_mutant(monkeypatch, owner, name, replacement, fault):
     monkeypatch.setattr(owner, name, replacement)

@@ -40,7 +40,6 @@ def test_allow_stale_is_described_as_effective_only_where_it_applies(
     assert effect in describe_allow_stale(ClusterConfig(nodes, quorum, allow_stale=allow_stale))
 
 
-@pytest.mark.parametrize(("r", "w", "bypasses"), [(2, 2, True), (3, 1, False)])
-def test_a_bypass_is_promised_only_with_w_above_one(r: int, w: int, bypasses: bool) -> None:
-    guarantees = explain(QuorumConfig(3, r, w, mode="sloppy")).guarantees
-    assert any("also replaces" in guarantee.text for guarantee in guarantees) == bypasses
+def test_fallback_nodes_are_not_promised_for_a_slow_replica() -> None:
+    guarantees = explain(QuorumConfig(3, 2, 2, mode="sloppy")).guarantees
+    assert any("No fallback node replaces a replica that is slow" in g.text for g in guarantees)

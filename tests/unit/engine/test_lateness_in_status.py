@@ -10,8 +10,6 @@ from kvctl.engine.reports import ClusterStatus
 from kvctl.metrics.exposition import _metric_families
 from kvctl_node.config import QuorumConfig
 from kvctl_node.membership.pace import Pace
-from kvctl_node.membership.slow_nodes import Slowness
-from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
 from tests.support.node_statuses import node_status
 
@@ -100,16 +98,6 @@ def test_a_report_without_a_round_trip_is_no_evidence() -> None:
     snapshots = reported_by_n1(n2={"pace": "late"}, n3={"pace": Pace.PROMPT.label})
     lateness = find_lateness(snapshots | {"n2": NodeSnapshot()}, TIMEOUT_MS)
     assert (lateness.nodes, lateness.links) == ({}, {})
-
-
-def test_a_prompt_coordinator_knows_the_pace_and_the_lag_of_each_slow_node() -> None:
-    snapshots = reported_by_n1(n2={"lag": "straggler"}, n3={"lag": "catching up"})
-    lateness = find_lateness(snapshots | slow_disks(n2=900, n4=250), TIMEOUT_MS)
-    assert lateness.slow_nodes.by_node == {
-        "n2": Slowness(TOO_LATE, Lag.STRAGGLER),
-        "n3": Slowness(lag=Lag.CATCHING_UP),
-        "n4": Slowness(LATE),
-    }
 
 
 @pytest.mark.parametrize(

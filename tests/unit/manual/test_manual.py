@@ -176,7 +176,7 @@ def test_part_of_a_word_does_not_count_as_a_mention() -> None:
         *("vnode", "VNodes", "split brain", "split-brain", "replication factor", "N", "R", "W"),
         *("eventual consistency", "consistent hashing", "last write wins", "fault injection"),
         *("sloppy quorum", "vector clock", "Merkle tree", "tombstone", "owner", "stand-in"),
-        *("bypass", "straggler", "too late", "detour", "health check", "probe"),
+        *("too late", "detour", "health check", "probe"),
     ],
 )
 def test_a_standard_term_is_defined(name: str) -> None:

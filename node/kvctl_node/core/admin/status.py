@@ -15,7 +15,6 @@ from kvctl_node.membership.member import Member, member_id
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import Instant
-from kvctl_node.protocol.peer_messages import Lag
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot, PeerSnapshot, QuorumSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
@@ -38,7 +37,7 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
         watch = detector.members[name]
         member = gossip.members.get(member_id(name)) or Member(member_id(name))
         is_reachable = name in liveness.reachable
-        is_late = is_reachable and name in liveness.slow_nodes.late
+        is_late = is_reachable and name in liveness.late
         view[name] = MemberBelief(
             state=watch.belief.value,
             generation=member.generation,
@@ -50,7 +49,6 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
             via="" if member.heard_from == name else member.heard_from,
             pace=liveness.health[name].pace.label if is_late else "",
             round_trip_ms=liveness.health[name].round_trip_ms if is_late else None,
-            catching_up=is_reachable and liveness.lag_of(name) is Lag.CATCHING_UP,
         )
     for name, generation in sorted(detector.left.items()):
         view[name] = MemberBelief(state=Liveness.LEFT.value, generation=generation)
@@ -114,7 +112,6 @@ def _build_peer_snapshot(liveness: PeerLiveness, peer: str, now: Instant) -> Pee
         unanswered_ms=liveness.ms_unanswered(peer, now),
         round_trip_ms=health.round_trip_ms if is_reachable else None,
         pace=health.pace.label if is_reachable else "",
-        lag=liveness.lag_of(peer).label if is_reachable else "",
         commit_ms=round(health.commit_s * 1000) if is_reachable else None,
     )
 

@@ -333,9 +333,7 @@ class AntiEntropyScheduler:
         if exchange.closing is not None and not self._authority.quarantined_tables:
             if self._streaming_tracker.trigger:
                 self._replica.promises.raise_floor(exchange.closing.ballot_ceiling)
-            self._streaming_tracker.on_exchange_complete(
-                peer, exchange.id, exchange.closing, was_bypassed=bool(self._liveness.lag_of(peer))
-            )
+            self._streaming_tracker.on_exchange_complete(peer, exchange.id, exchange.closing)
         if is_streaming:
             unproven = exchange.closing.unproven if exchange.closing else ()
             self._meter.on_streamed(set(exchange.partitions_passed).difference(unproven))

@@ -6,9 +6,7 @@ import pytest
 
 from kvctl.analysis.health.impairments import Impairments
 from kvctl_node.membership.pace import Pace
-from kvctl_node.membership.slow_nodes import Slowness
 from kvctl_node.protocol.link_fault import LinkFault
-from kvctl_node.protocol.peer_messages import Lag
 from tests.unit.analysis.health.injected_faults import between, slow_disk
 
 NODES = ("n1", "n2", "n3")
@@ -29,26 +27,6 @@ def test_only_a_delay_of_the_probes_makes_a_peer_late(messages: str, late: objec
 def test_a_slow_disk_is_noticed_only_if_its_node_measures_it() -> None:
     assert impaired_by(slow_disk("n1", 500)).late == {name: {"n1": Pace.LATE} for name in NODES}
     assert impaired_by(slow_disk("n1", 500), measuring=("n2", "n3")).late == {}
-
-
-@pytest.mark.parametrize(
-    ("fault", "seen_by_n2"),
-    [
-        (slow_disk("n1", 500), {"n1": Slowness(Pace.LATE)}),
-        (slow_disk("n1", 1000), {"n1": Slowness(Pace.TOO_LATE, Lag.STRAGGLER)}),
-        (between(["n1"], NODES, delay_ms=1000), {"n1": Slowness(Pace.TOO_LATE, Lag.STRAGGLER)}),
-        (between(["n1"], ["n2"], delay_ms=1000), {"n1": Slowness(Pace.TOO_LATE)}),
-        (
-            between(NODES, NODES, delay_ms=1000),
-            dict.fromkeys(("n1", "n3"), Slowness(Pace.TOO_LATE)),
-        ),
-    ],
-    ids=["late disk", "too late disk", "all of its links", "one link", "every link"],
-)
-def test_a_straggler_is_too_late_for_peers_that_are_prompt_toward_each_other(
-    fault: LinkFault, seen_by_n2: dict[str, Slowness]
-) -> None:
-    assert impaired_by(fault).slow_nodes["n2"].by_node == seen_by_n2
 
 
 @pytest.mark.parametrize(("delay_ms", "answers"), [(999, True), (1000, False)])

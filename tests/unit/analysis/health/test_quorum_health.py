@@ -101,20 +101,11 @@ def test_the_check_fails_while_a_stalled_node_is_unreachable_for_a_moment() -> N
     assert health.problems and health.shares == (1.0, 0.5)
 
 
-@pytest.mark.parametrize(
-    ("fields", "dead", "caveats"),
-    [
-        ({"lag": "catching up"}, (), ("n2 is catching up",)),
-        ({"lag": "catching up"}, ("n2",), ()),
-        ({"pace": "late", "round_trip_ms": 900}, (), ("n1<>n2 is late",)),
-    ],
-)
-def test_a_symptom_of_a_running_node_is_a_caveat_without_any_fault(
-    fields: dict[str, Any], dead: tuple[str, ...], caveats: tuple[str, ...]
-) -> None:
-    status = status_with(dead, n1={"peers": {"n2": {"reachable": True, **fields}}})
+def test_a_late_link_is_a_caveat_without_any_fault() -> None:
+    report = {"reachable": True, "pace": "late", "round_trip_ms": 900}
+    status = status_with(n1={"peers": {"n2": report}})
     assert is_impaired(with_lateness(status, 2000))
-    assert check(status).caveats == caveats
+    assert check(status).caveats == ("n1<>n2 is late",)
 
 
 def test_a_hidden_fault_is_a_caveat_but_changes_no_share() -> None:

@@ -25,11 +25,10 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
-from tests.unit.analysis.health.injected_faults import between, slow_disk
+from tests.unit.analysis.health.injected_faults import between
 
 DEGRADED = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.ALL)
 READ_ONLY = RangeAvailability(RangeHealth.BROKEN, ReadAvailability.ALL)
-WRITE_ONLY = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.NONE)
 ON_FALLBACKS = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.FALLBACK_KEYS)
 
 SEVEN = (*NAMES, "n6", "n7")
@@ -62,97 +61,28 @@ def through(node: str, model: RequestModel) -> list[RangeAvailability]:
     return [result for (result,) in range_availability(model, [frozenset([node])])]
 
 
-def straggling(*nodes: str, delay_ms: int = 1200) -> LinkFault:
-    return between(nodes, NAMES if nodes[0] in NAMES else TWO_DCS, delay_ms=delay_ms)
-
-
 def losing(messages: str, node: str, peers: Sequence[str]) -> LinkFault:
     return between([node], peers, loss=1.0, messages=messages)
 
 
-def ignoring(coordinator: str, replica: str) -> list[LinkFault]:
-    """Return faults that lose the replica's replies to requests, but not those to probes."""
-    return [losing(messages, coordinator, [replica]) for messages in ("get-reply", "put-ack")]
-
-
+@pytest.mark.parametrize("mode", ["sloppy", "strict"])
 @pytest.mark.parametrize(
-    ("quorum", "delay_ms", "expected"),
-    [
-        (DEFAULT_QUORUM, 1200, ON_FALLBACKS),
-        (DEFAULT_QUORUM, 960, DEGRADED),  # The stragglers still answer a get just in time.
-        (QuorumConfig(3, 2, 2, "strict"), 1200, UNAVAILABLE),
-        (QuorumConfig(3, 2, 1, "sloppy"), 1200, UNAVAILABLE),
-    ],
+    ("slow", "delay_ms", "expected"),
+    [(["n1"], 1200, DEGRADED), (["n1", "n2"], 960, DEGRADED), (["n1", "n2"], 1200, UNAVAILABLE)],
 )
-def test_stragglers_are_bypassed_only_by_a_sloppy_quorum_with_w_above_1(
-    quorum: QuorumConfig, delay_ms: int, expected: RangeAvailability
+def test_no_fallback_replaces_a_slow_primary(
+    mode: str, slow: list[str], delay_ms: int, expected: RangeAvailability
 ) -> None:
-    model = one_range(straggling("n1", "n2", delay_ms=delay_ms), quorum=quorum)
+    model = one_range(between(slow, NAMES, delay_ms=delay_ms), quorum=QuorumConfig(3, 2, 2, mode))
     assert through("n3", model) == [expected]
 
 
-def test_nodes_with_the_same_reach_differ_in_whom_they_bypass() -> None:
-    groups = [frozenset(["n1"]), frozenset(["n3"])]
-    [results] = range_availability(one_range(straggling("n1", "n2")), groups)
-    assert results == (UNAVAILABLE, ON_FALLBACKS)
-
-
-@pytest.mark.parametrize(("r", "expected"), [(2, UNAVAILABLE), (1, READ_ONLY)])
-def test_a_bypass_waits_for_the_other_primaries_unless_it_reads_with_r_1(
-    r: int, expected: RangeAvailability
+@pytest.mark.parametrize(("level", "expected"), [("local", DEGRADED), ("each", READ_ONLY)])
+def test_slow_primaries_matter_only_in_the_data_centers_that_the_level_requires(
+    level: str, expected: RangeAvailability
 ) -> None:
-    slow_link = between(["n2"], ["n3"], delay_ms=1200)
-    model = one_range(straggling("n1"), slow_link, quorum=QuorumConfig(3, r, 2, "sloppy"))
-    assert through("n2", model) == [expected]
-
-
-def test_a_bypassing_write_must_be_stored_by_the_other_primaries() -> None:
-    assert through("n2", one_range(straggling("n1"), read_only=frozenset(["n3"]))) == [READ_ONLY]
-
-
-@pytest.mark.parametrize(
-    ("coordinator", "faults", "states", "expected"),
-    [
-        ("n1", [losing("get", "n1", ["n3"])], {}, WRITE_ONLY),
-        ("n1", [losing("put", "n1", ["n3"])], {}, READ_ONLY),
-        ("n1", [], {"read_only": frozenset(["n3"])}, DEGRADED),
-        ("n1", [], {"dead": ["n3"]}, DEGRADED),
-        ("n2", ignoring("n2", "n3"), {"dead": ["n4", "n5"]}, DEGRADED),
-    ],
-    ids=["no read", "no write", "rejection", "unreachable", "current coordinator"],
-)
-def test_a_straggler_needs_a_reply_from_every_reachable_primary(
-    coordinator: str, faults: list[LinkFault], states: dict[str, Any], expected: RangeAvailability
-) -> None:
-    assert through(coordinator, one_range(slow_disk("n1", 1000), *faults, **states)) == [expected]
-
-
-@pytest.mark.parametrize(
-    ("level", "straggler", "unresponsive", "expected"),
-    [
-        ("local", "a1", "a3", UNAVAILABLE),
-        ("local", "a1", "b3", DEGRADED),
-        ("each", "a1", "b3", READ_ONLY),
-        ("quorum", "a1", "b3", UNAVAILABLE),
-        ("local", "b1", "a3", DEGRADED),
-        ("quorum", "b1", "a3", UNAVAILABLE),
-    ],
-)
-def test_a_bypass_waits_only_in_the_data_centers_that_the_level_requires(
-    level: str, straggler: str, unresponsive: str, expected: RangeAvailability
-) -> None:
-    model = two_dcs(level, straggling(straggler), *ignoring("a2", unresponsive))
+    model = two_dcs(level, between(["b1", "b2"], TWO_DCS, delay_ms=1200))
     assert through("a2", model) == [expected]
-
-
-def test_a_bypass_waits_for_stragglers_whose_data_center_has_no_current_primary() -> None:
-    model = two_dcs("quorum", straggling("a1", *B_PRIMARIES), r_and_w=2)
-    assert through("a2", model) == [UNAVAILABLE]
-
-
-def test_replacing_an_unreachable_primary_is_not_a_bypass() -> None:
-    model = two_dcs("quorum", straggling("b5"), *ignoring("a2", "b3"), dead=["a1"])
-    assert through("a2", model) == [DEGRADED]
 
 
 def test_a_primary_rather_than_a_fallback_relays_a_put_in_the_remote_data_center() -> None:
@@ -231,18 +161,9 @@ def test_an_r_of_n_rules_out_stale_reads_only_at_the_level_that_uses_it(
     ("model", "node"),
     [
         (one_range(dead=["n1"], read_only=frozenset(["n2", "n4"])), "n3"),
-        (
-            one_range(
-                straggling("n1", delay_ms=960),
-                between(["n2"], NAMES[2:], delay_ms=1200),
-                quorum=QuorumConfig(3, 2, 3, "sloppy"),
-                dead=["n5"],
-            ),
-            "n3",
-        ),
         (two_dcs("each", losing("put", "a1", ["b1"])), "a1"),
     ],
-    ids=["which fallback", "which straggler is bypassed", "which primary relays"],
+    ids=["which fallback", "which primary relays"],
 )
 def test_each_range_of_a_ring_gets_the_result_of_its_own_preference_list(
     model: RequestModel, node: str

@@ -109,7 +109,7 @@ def test_a_write_concurrent_with_an_increment_is_a_sibling_only_if_its_type_diff
         assert ("n1:1" in description, "siblings" in description) == (True, has_siblings)
 
 
-def test_a_bypass_explains_why_a_write_had_not_seen_its_sibling() -> None:
+def test_a_bypass_in_an_old_log_explains_why_a_write_had_not_seen_its_sibling() -> None:
     bypassing = write_event("n3", 1000, 1, version=[["n3", 1]], how="overwrite", bypassed=["n1"])
     _, second = map(describe_write, trace_effects(extract_writes([FIRST, bypassing])))
     assert "n3 bypassed n1, which" in second

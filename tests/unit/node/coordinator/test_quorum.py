@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl_node.coordinator.quorum import AwaitingQuorum, Quorum, QuorumGroup
+from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 
 NODES = "abcdef"
 
@@ -28,45 +27,6 @@ def test_quorum_does_not_wait_for_nodes_outside_its_groups() -> None:
     assert quorum.is_pending
     quorum.add_ack("b")
     assert not quorum.is_pending and quorum.is_waiting_for("c")
-
-
-def test_successor_joins_only_the_groups_of_the_failed_node() -> None:
-    quorum = Quorum([QuorumGroup(2, [*"ab"], 2), QuorumGroup(1, ["c"], 1)], [*"abc"])
-    quorum.add_ack("a")
-    quorum.add_failure("b")
-    assert quorum.is_missed
-    quorum.add_successor("b", "x")
-    assert not quorum.is_missed
-    quorum.add_ack("x")
-    assert not quorum.is_reached
-    quorum.add_ack("c")
-    assert quorum.is_reached
-
-
-@pytest.mark.parametrize(
-    ("replies", "needs_acks", "outcome"),
-    [
-        ("+a +b", False, "pending"),
-        ("+c", False, "pending"),
-        ("+a +c", False, "reached"),
-        ("+a +b +c", True, "reached"),
-        ("+a +b -c", False, "reached"),
-        ("+a +b -c", True, "missed"),
-        ("-c +a +b", True, "missed"),
-        ("-a +b +c", True, "reached"),
-        ("-a -b +c", False, "missed"),
-    ],
-)
-def test_quorum_of_two_also_waits_for_an_awaited_node(replies, needs_acks, outcome) -> None:
-    quorum = AwaitingQuorum([QuorumGroup(2, [*"abc"], 3)], [*"abc"], ["c"], needs_acks=needs_acks)
-    for sign, node in replies.split():
-        if sign == "+":
-            assert quorum.add_ack(node) and not quorum.add_ack(node)
-        else:
-            quorum.add_failure(node)
-    assert (quorum.is_reached, quorum.is_missed) == (outcome == "reached", outcome == "missed")
-    awaits_all = "-c" in replies and not needs_acks
-    assert quorum.tally("write").awaited == ([*"abc"] if awaits_all else ["c"])
 
 
 members = st.sets(st.sampled_from(NODES), min_size=1, max_size=4)

@@ -127,10 +127,7 @@ def test_pace_follows_round_trips(round_trips_s, pace):
     for number, round_trip_s in enumerate(round_trips_s, 2):
         respond(liveness, number, round_trip_s, at_s=number)
     assert liveness.health["n2"].pace is pace and liveness.can_reach("n2")
-    assert ("n2" in liveness.slow_nodes.late, "n2" in liveness.slow_nodes.too_late) == (
-        pace > 0,
-        pace > 1,
-    )
+    assert ("n2" in liveness.late) == (pace > 0)
 
 
 def test_responses_that_queued_during_a_pause_are_one_sample():
@@ -138,7 +135,7 @@ def test_responses_that_queued_during_a_pause_are_one_sample():
     respond(liveness, 2, 0.001, at_s=1)
     for sequence in range(3, 30):
         respond(liveness, sequence, 31 - sequence, at_s=31 + sequence / 1000)
-        assert not liveness.slow_nodes.late
+        assert not liveness.late
 
 
 def test_delayed_responses_do_not_undo_a_recovery():
@@ -149,23 +146,23 @@ def test_delayed_responses_do_not_undo_a_recovery():
     assert not respond(liveness, 21, 0.001, at_s=12.501)
     for sequence in range(4, 10):
         respond(liveness, sequence, 10, at_s=9 + sequence)
-    assert not liveness.slow_nodes.late
+    assert not liveness.late
 
 
 def test_idle_peer_stays_late_until_it_reports_a_fast_commit():
     liveness = play(ALIVE + "0 heard")
     for number in range(2, 9):
         assert not respond(liveness, number, 0.001, at_s=number, commit_ms=1200)
-        assert liveness.slow_nodes.too_late == {"n2"}
+        assert liveness.health["n2"].pace is Pace.TOO_LATE
     respond(liveness, 9, 0.001, at_s=9, commit_ms=1)
-    assert not liveness.slow_nodes.late
+    assert not liveness.late
 
 
 def test_restarted_peer_starts_out_prompt():
     liveness = play(ALIVE + "0 heard")
     respond(liveness, 2, 3, at_s=4, commit_ms=3000)
     liveness.on_link("n2", False, at(5))
-    assert not liveness.slow_nodes.late and liveness.health["n2"].round_trip_ms is None
+    assert not liveness.late and liveness.health["n2"].round_trip_ms is None
 
 
 @pytest.mark.parametrize(
@@ -192,22 +189,10 @@ def test_peer_is_fast_below_a_fifth_of_the_timeout(
 def test_own_commits_count_twice(commit_s, multiplier, is_late, fast_peers):
     liveness = play(ALIVE + "0 heard")
     liveness.on_own_commits(commit_s, multiplier)
-    assert ("n1" in liveness.slow_nodes.late, liveness.prompt_peers) == (is_late, 1 - is_late)
+    assert ("n1" in liveness.late, liveness.prompt_peers) == (is_late, 1 - is_late)
     assert liveness.fast_peers == fast_peers
     liveness.on_own_commits(0.0)
-    assert not liveness.slow_nodes.late
-
-
-@pytest.mark.parametrize(
-    ("round_trip_s", "commit_ms", "may_answer"),
-    [(1.9, 0, True), (2.0, 0, False), (3.0, 250, False), (3.0, 300, True)],
-)
-def test_peer_may_answer_a_read_unless_its_link_is_too_slow(round_trip_s, commit_ms, may_answer):
-    liveness = play(ALIVE + "0 heard")
-    for number in (2, 3):
-        respond(liveness, number, round_trip_s, at_s=number, commit_ms=commit_ms)
-    assert liveness.may_answer_read("n2") == may_answer
-    assert not liveness.may_answer_read("n3")
+    assert not liveness.late
 
 
 @pytest.mark.parametrize("commit_ms", [500, 1500])
@@ -222,4 +207,4 @@ def test_peer_that_leaves_is_no_longer_late():
     liveness = play(ALIVE + "0 heard")
     respond(liveness, 2, 0.001, at_s=1, commit_ms=1500)
     liveness.set_peers(["n3"], at(2))
-    assert not liveness.slow_nodes.late
+    assert not liveness.late

@@ -1,4 +1,4 @@
-"""What a node concludes from its peers' reports: who is better connected, and who lags."""
+"""What a node concludes from its peers' reports: who is late, and who is better connected."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from itertools import count
 import pytest
 
 from kvctl_node.config import TimingConfig
-from kvctl_node.membership.pace import Pace, RoundTrips, next_pace
+from kvctl_node.membership.pace import Pace, RoundTrips, disk_pace, next_pace
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
-from kvctl_node.protocol.peer_messages import Lag, PingAck
+from kvctl_node.protocol.peer_messages import PingAck
 
 PEERS = ("n2", "n3", "n4")
 FAST_S, NOT_FAST_S, LATE_S, TOO_LATE_S = 0.001, 0.5, 1.0, 3.0
@@ -32,14 +32,9 @@ class Observer(PeerLiveness):
         for _ in range(times):
             self.now = Instant(self.now.monotonic_s + 1, 0)
             for peer in peers:
-                ack = PingAck(next(self._sequences), 1, 1, "", 0, **{"lag": Lag.NONE} | fields)
+                ack = PingAck(next(self._sequences), 1, 1, "", 0, **fields)
                 self.on_round_trip(peer, ack, round_trip_s, self.now, multiplier)
                 self.check_invariants()
-
-    def assess(self, *, can_be_bypassed=True):
-        self.update_lag(self.now, can_be_bypassed=can_be_bypassed)
-        self.check_invariants()
-        return self.lag
 
 
 @pytest.fixture
@@ -48,99 +43,20 @@ def observer():
 
 
 @pytest.mark.parametrize(
-    ("round_trip_s", "reported", "lag"),
-    [
-        (FAST_S, Lag.NONE, Lag.NONE),
-        (FAST_S, Lag.CATCHING_UP, Lag.CATCHING_UP),
-        (FAST_S, Lag.STRAGGLER, Lag.CATCHING_UP),
-        (LATE_S, Lag.STRAGGLER, Lag.CATCHING_UP),
-        (TOO_LATE_S, Lag.NONE, Lag.NONE),
-        (TOO_LATE_S, Lag.CATCHING_UP, Lag.CATCHING_UP),
-        (TOO_LATE_S, Lag.STRAGGLER, Lag.STRAGGLER),
-    ],
-)
-def test_peer_is_a_straggler_only_if_both_ends_agree(observer, round_trip_s, reported, lag):
-    observer.hear("n2", round_trip_s=round_trip_s)
-    observer.hear("n2", round_trip_s=round_trip_s, lag=reported, times=1)
-    assert (observer.lag_of("n2"), observer.lag_of("n3")) == (lag, Lag.NONE)
-    assert ("n2" in observer.slow_nodes.stragglers) == (reported is Lag.STRAGGLER)
-    assert observer.slow_nodes.late == ({"n2"} if round_trip_s > FAST_S else set())
-    assert observer.slow_nodes.too_late == ({"n2"} if round_trip_s == TOO_LATE_S else set())
-
-
-def test_no_peer_is_a_straggler_while_one_of_an_older_release_is_connected(observer):
-    observer.hear("n2", round_trip_s=TOO_LATE_S, lag=Lag.STRAGGLER)
-    observer.hear("n3", lag=None)
-    assert observer.lag_of("n2") is Lag.CATCHING_UP
-    observer.on_link("n3", False, observer.now)
-    assert observer.lag_of("n2") is Lag.STRAGGLER
-
-
-@pytest.mark.parametrize(
     "report",
-    [{"lag": Lag.CATCHING_UP}, {"round_trip_s": LATE_S}, {"commit_ms": 1500}],
-    ids=["lag", "round trip", "commits"],
+    [{"round_trip_s": LATE_S}, {"commit_ms": 1500}],
+    ids=["round trip", "commits"],
 )
 def test_closed_connection_discards_the_reports_of_a_peer(observer, report):
     observer.hear("n2", fast_peers=3, **report)
     observer.on_link("n2", False, observer.now)
-    assert not observer.slow_nodes.by_node
+    assert not observer.late
     observer.on_link("n2", True, observer.now)
     observer.on_probe("n2", 50, observer.now)
     observer.on_probe_response("n2", 50, observer.now)
     assert (observer.fast_peers, observer.health["n2"].response_s) == (3, 0)
     observer.on_own_commits(3.0)
-    assert not observer.has_better_connected(PEERS) and not observer.is_straggler
-
-
-@pytest.mark.parametrize(
-    ("report", "is_straggler"),
-    [({}, False), ({"fast_peers": 1}, True), ({"has_prompt_peer": True}, True)],
-)
-@pytest.mark.parametrize("cause", ["links", "disk"])
-def test_slow_node_is_a_straggler_if_a_peer_has_a_prompt_peer(
-    observer, cause, report, is_straggler
-):
-    round_trip_s = TOO_LATE_S if cause == "links" else FAST_S
-    observer.hear(*PEERS, round_trip_s=round_trip_s)
-    observer.hear("n2", round_trip_s=round_trip_s, **report)
-    observer.on_own_commits(1.5 if cause == "disk" else 0)
-    assert observer.assess(can_be_bypassed=False) is Lag.NONE
-    assert observer.assess() is (Lag.STRAGGLER if is_straggler else Lag.NONE)
-    assert ("n1" in observer.slow_nodes.lagging) == is_straggler
-    assert not observer.slow_nodes.bypassable
-
-
-def test_node_that_is_only_late_is_no_straggler(observer):
-    observer.hear(*PEERS, round_trip_s=LATE_S, fast_peers=2)
-    observer.on_own_commits(0.5)
-    assert observer.assess() is Lag.NONE
-
-
-def test_catch_up_ends_after_two_passes_without_withheld_writes(observer):
-    observer.hear(*PEERS, fast_peers=2)
-    observer.on_own_commits(1.5)
-    observer.assess()
-    observer.on_own_commits(0.0)
-    lags = []
-    for withholds_writes in (False, False, False, True, False, False, False, False):
-        observer.hear(*PEERS, times=1, withholds_writes=withholds_writes)
-        lags.append(observer.assess())
-    assert lags == [Lag.CATCHING_UP] * 7 + [Lag.NONE]
-    assert not observer.slow_nodes.lagging
-
-
-def test_response_to_a_probe_from_before_a_pass_does_not_count_in_it(observer):
-    observer.hear(*PEERS, fast_peers=2)
-    observer.on_own_commits(1.5)
-    observer.assess()
-    observer.on_own_commits(0.0)
-    observer.hear(*PEERS, times=1)
-    observer.assess()
-    observer.hear(*PEERS, times=2, round_trip_s=NOT_FAST_S)
-    assert observer.assess() is Lag.CATCHING_UP
-    observer.hear(*PEERS, times=1, round_trip_s=NOT_FAST_S)
-    assert observer.assess() is Lag.NONE
+    assert not observer.has_better_connected(PEERS)
 
 
 @pytest.mark.parametrize(("fast_peers", "is_better"), [(1, False), (2, True)])
@@ -160,7 +76,6 @@ def test_unreachable_and_departed_peers_are_not_counted(observer):
     observer.hear("n2", "n3", round_trip_s=LATE_S)
     observer.mark_unreachable("n2")
     assert (observer.prompt_peers, observer.fast_peers) == (1, 1)
-    assert not observer.may_answer_read("n2")
     observer.set_peers(["n2", "n4"], observer.now)
     observer.set_peers(PEERS, observer.now)
     observer.on_probe("n3", 50, observer.now)
@@ -201,6 +116,23 @@ def test_probe_is_due_after_the_pause_and_only_for_a_connected_peer(observer):
 def test_age_of_the_last_message_is_in_milliseconds(observer):
     observer.health["n2"].received_s = 97.5
     assert [observer.ms_since_received(peer, observer.now) for peer in PEERS] == [2500, None, None]
+
+
+@pytest.mark.parametrize(
+    ("commit_ms", "evidence", "pace"),
+    [
+        (399, {}, Pace.PROMPT),
+        (400, {}, Pace.LATE),
+        (950, {}, Pace.TOO_LATE),
+        (299, {"current": Pace.LATE}, Pace.PROMPT),
+        (300, {"current": Pace.LATE}, Pace.LATE),
+        (250, {"late_round_trips_ms": [1000]}, Pace.PROMPT),
+        (250, {"late_round_trips_ms": [1000, 999]}, Pace.LATE),
+        (950, {"late_round_trips_ms": [999]}, Pace.TOO_LATE),
+    ],
+)
+def test_disk_is_slow_if_it_is_late_or_explains_a_late_round_trip(commit_ms, evidence, pace):
+    assert disk_pace(commit_ms, 2000, **evidence) is pace
 
 
 def test_pace_begins_exactly_at_its_threshold():
