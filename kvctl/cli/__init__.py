@@ -26,6 +26,7 @@ Other modules:
 * `options`: options that several commands share, and their shell completions.
 * `confirm`: the guards of commands that erase data.
 * `backpressure`: the notes of bulk commands that wait for the nodes to flush.
+* `stdin_arguments`: reads or rejects the argument `-`.
 * `merge_command`: runs the user's command for `--merge`.
 * `help_text`: `--help` output, generated from the same signatures.
 * `target_client`: connects to the external store of `--target`, or else to the cluster.

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from kvctl.cli.error_handler import hint_with_cluster, redact_url, report_exception
 from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.options import DEFAULT_DC_OPTIONS, DcOptions
-from kvctl.cli.parameters import RawValues
+from kvctl.cli.parameters import AFTER_OPTIONS, RawValues
 from kvctl.cli.registration import load_commands
 from kvctl.cli.registry import COMMANDS
 from kvctl.engine.base import EngineOptions
@@ -214,15 +214,25 @@ class Invocation:
         """Return a parameter's values as they were typed, or none if it has its default."""
         return self._given.get(name, ())
 
-    def warn_if_pattern(self, name: str, prefix: bytes, flag: str = "") -> None:
-        """Warn if the prefix of the command `name` contains `*`, and suggest what works.
+    def words_before_separator(self, *names: str) -> list[str]:
+        """Return the values of the last positional parameters, except for those after `--`."""
+        words = [word for name in names for word in self.raw_values(name)]
+        return words[: max(len(words) - len(self.raw_values(AFTER_OPTIONS)), 0)]
 
-        `flag` is the option that takes the prefix, if it is not a positional argument.
+    def is_pattern(self, prefix: bytes) -> bool:
+        """Return True if a prefix contains `*`, unless it follows `--` and is thus literal."""
+        return b"*" in prefix and os.fsdecode(prefix) not in self.raw_values(AFTER_OPTIONS)
+
+    def reject_pattern(self, name: str, prefix: bytes, flag: str = "") -> None:
+        """Raise `InvalidRequestError` if a prefix for which no key was found is a pattern.
+
+        `name` is the command. `flag` is the option that takes the prefix, if it is not a positional
+        argument.
         """
+        if not self.is_pattern(prefix):
+            return
         text = os.fsdecode(prefix)
         literal = text.rstrip("*")
-        if "*" not in text:
-            return
         if "*" in literal or (flag and not literal):  # No prefix matches the same keys.
             scan = kvctl_command("scan", text.partition("*")[0], options=["--keys-only"])
             hint = f"run `{scan}` to list the candidates"
@@ -230,7 +240,9 @@ class Invocation:
             hint = f"run `{self.suggest(name, options=[flag, literal])}` instead"
         else:
             hint = f"run `{self.suggest(name, *filter(None, [literal]))}` instead"
-        self.out.warn(NO_WILDCARDS, hint)
+        if not flag:
+            hint += ", or put `--` before the prefix if you mean the character"
+        raise InvalidRequestError(NO_WILDCARDS, hint=hint)
 
     def note_if_stopped(self) -> None:
         """Print a note if no nodes are running, so that a waiting command does not seem to hang."""

@@ -54,6 +54,7 @@ def _run(
     context: Callable[..., Invocation],
 ) -> ExitCode | None:
     values = command.parse_arguments(words, given)
+    command.reject_substituted_dash(words, given)
     options = values.pop("global_options")
     invocation = context(
         options,
@@ -62,11 +63,6 @@ def _run(
         engine=engine,
         given=given,
     )
-    if dash := command.find_dash(words):  # It may really be a key or a value.
-        invocation.out.warn(dash.message, dash.hint)
-    for param in command.parameters:
-        if param.name in given and (warning := param.repetition_warning(given[param.name])):
-            invocation.out.warn(warning, param.repetition_hint)
     try:
         with _lock_timeout(options.timeout):
             if command.needs is not None and command.unless not in given:

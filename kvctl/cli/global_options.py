@@ -1,7 +1,7 @@
 """The options that every command accepts.
 
 Global options may come before or after the command name (`kvctl -o json get k` or
-`kvctl get k -o json`). If one is repeated, the last value wins.
+`kvctl get k -o json`). If `-o` or `--timeout` is repeated, the last value wins.
 """
 
 from __future__ import annotations

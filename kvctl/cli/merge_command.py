@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+import signal
+from collections.abc import Iterable, Mapping
 from contextlib import closing
 
 import msgspec
@@ -13,9 +14,20 @@ from kvctl.terminal.stderr_relay import StderrRelay
 
 OUTPUT_BYTES_MAX = 128 * 1024 * 1024
 """The limit on each output stream. It equals the largest record that `load` reads."""
-PIPEFAIL_HINT = (
-    "use `--merge \"bash -o pipefail -c 'PIPELINE'\"`, which writes nothing if any stage fails"
+_CHECK_PIPELINES = (
+    "kvctl_check() {"
+    ' if [ "$BASH_SUBSHELL" != "${kvctl_shell-}" ]; then'
+    """ kvctl_shell=$BASH_SUBSHELL; trap 'kvctl_check "${PIPESTATUS[@]}"' EXIT; fi;"""
+    " while [ $# -gt 1 ]; do"
+    f' case $1 in 0|{128 + signal.SIGPIPE}) shift;; *) exit "$1";; esac; done; }};'
+    """ set -T; trap 'kvctl_check "${PIPESTATUS[@]}"' DEBUG RETURN; """
 )
+"""Bash code that ends the shell, or a subshell, once an early stage of a pipeline has failed.
+
+`pipefail` is no substitute. It counts SIGPIPE as a failure, so `sort | head -1 && echo end` would
+omit a line, and it reports only the last failed stage. The code is on one line, so that the shell's
+errors have the line numbers of the user's command.
+"""
 
 
 class MergeFailedError(KvctlError):
@@ -25,30 +37,26 @@ class MergeFailedError(KvctlError):
 
 
 def run_merge_command(
-    key: str,
-    versions: Iterable[Mapping[str, object]],
-    command_line: str,
-    on_suspect: Callable[[str], None] = lambda _: None,
+    key: str, versions: Iterable[Mapping[str, object]], command_line: str
 ) -> bytes:
     """Pipe the versions as JSON Lines to the user's shell command, and return its output.
 
-    A pipeline exits with the code of its last stage. If an earlier stage may have failed,
-    `on_suspect` receives the evidence, as a phrase that completes "the merge command ...".
+    Raises `MergeFailedError` if any stage of a pipeline fails, or if the output is blank.
     """
     lines = b"".join(msgspec.json.encode({"key": key, **version}) + b"\n" for version in versions)
-    with closing(StderrRelay()) as stderr:
-        done = run_filter(["/bin/sh", "-c", command_line], lines, OUTPUT_BYTES_MAX, stderr.write)
-    # A pipeline such as `mistyped | cat` exits with code 0, so empty output with an error message
-    # counts as a failure. Empty output alone may be intentional.
-    if done.failure or (stderr.has_output and not done.stdout):
-        problem = done.failure or "printed no value"
+    shell = ["bash", "--posix", "-c", _CHECK_PIPELINES + command_line]
+    try:
+        with closing(StderrRelay()) as stderr:
+            done = run_filter(shell, lines, OUTPUT_BYTES_MAX, stderr.write)
+    except OSError as error:
         raise MergeFailedError(
-            f"the merge command {problem}; nothing was written",
+            f"cannot start bash for the merge command: {error.strerror}; nothing was written",
+            hint="check that bash is installed and on your PATH",
+        ) from error
+    if done.failure or not done.stdout.strip():
+        raise MergeFailedError(
+            f"the merge command {done.failure or 'printed no value'}; nothing was written",
             hint="use a command that reads one JSON object per version from stdin and prints the "
-            "merged value",
+            "merged value, and in which every stage of a pipeline succeeds",
         )
-    if stderr.has_output:
-        on_suspect("wrote to standard error")
-    elif not done.stdout.strip():
-        on_suspect("printed no value")
     return done.stdout

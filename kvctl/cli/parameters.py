@@ -79,17 +79,8 @@ MAY_BE_EMPTY = frozenset(
 """Parameters that accept an empty string: a value, a prefix that matches all keys, and another
 program's arguments. An empty cluster name gets a more specific error when the cluster is opened.
 """
-SELECTING_OPTIONS = frozenset(
-    {
-        *("--cluster", "--target", "--config", "--schema", "--keyspace", "--table"),
-        *("--prefix", "--key", "--key-template", "--value", "--partition", "--kind", "--pick"),
-        *("--context", "--if-value", "--if-revision", "--import", "--replay", "--analyse"),
-        *("--script", "--via", "--dc", "--zone"),
-    }
-)
-"""Options that select data or nodes. If one takes a single value, a user who repeats it probably
-expects all values to count. Repeating any other option is the usual way to override an alias.
-"""
+UNREPEATABLE_NUMBERS = frozenset({"--by", "--if-revision", "--partition", "--port"})
+"""The numeric options that are data rather than settings, so that a repetition cannot override."""
 _DEFAULT_METAVARS = {
     int: "N",
     float: "X",
@@ -143,7 +134,7 @@ class Unlisted(NamedTuple):
 
 
 class IfRepeated(NamedTuple):
-    """The hint for a user who repeats one of the `SELECTING_OPTIONS`."""
+    """The hint for a user who repeats an option that takes a single value."""
 
     hint: str
 
@@ -190,7 +181,7 @@ class Parameter:
         self.completer: Completer | None = next((item for item in metadata if callable(item)), None)
         self.needs = next((item for item in metadata if isinstance(item, Capability)), None)
         """The capability that the engine must have if this parameter is given."""
-        self.repetition_hint = next(
+        self._repetition_hint = next(
             (item.hint for item in metadata if isinstance(item, IfRepeated)),
             "specify it once, and repeat the command for other values",
         )
@@ -199,13 +190,6 @@ class Parameter:
 
     def __str__(self) -> str:
         return max(self.flags, key=len, default=self.metavar.strip("[].,"))
-
-    def repetition_warning(self, words: Sequence[str]) -> str:
-        """Return a warning if `parse` ignores values that select data or nodes, or else ""."""
-        takes_many = self._origin in (list, tuple, dict)
-        if takes_many or str(self) not in SELECTING_OPTIONS or len(set(words)) < 2:
-            return ""
-        return f"{self} was given {len(words)} times, but only the last value is used"
 
     def parse(self, words: Sequence[str]) -> Any:
         """Convert the raw strings to the parameter's type, or raise `InvalidRequestError`."""
@@ -225,7 +209,19 @@ class Parameter:
             }
         if self._origin is list:
             return [self._parse_value(text, get_args(self.kind)[0], str(self)) for text in words]
+        if len(set(words)) > 1 and not self._is_setting():
+            raise InvalidRequestError(
+                f"{self} takes one value, but was given {len(words)} times",
+                hint=self._repetition_hint,
+            )
         return self._parse_value(words[-1], self.kind, str(self))
+
+    def _is_setting(self) -> bool:
+        """Return True if a later value overrides an earlier one, as from a shell alias.
+
+        A user who repeats a name, a file or a piece of data expects every value to count.
+        """
+        return self.kind not in (str, bytes, Path) and str(self) not in UNREPEATABLE_NUMBERS
 
     def _parse_value(self, word: str, kind: Any, label: str) -> Any:
         if kind in _PARSERS:

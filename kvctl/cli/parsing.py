@@ -206,7 +206,7 @@ class Command:
         try:
             values = self.parse_values(words, given)
         except InvalidRequestError as error:
-            if dash := self.find_dash(words):
+            if dash := self._find_dash(words):
                 raise InvalidRequestError(dash.message, hint=dash.hint) from error
             raise
         for name, group in self._groups.items():
@@ -214,7 +214,18 @@ class Command:
             values[name] = group(**{field: values.pop(field) for field in fields})
         return values
 
-    def find_dash(self, words: list[str]) -> SubstitutedDash | None:
+    def reject_substituted_dash(self, words: list[str], given: RawValues) -> None:
+        """Raise `InvalidRequestError` if an argument before `--` is a mistyped option.
+
+        A command with its own parser passes its arguments to another program, so it is exempt.
+        """
+        literal_count = len(given.get(AFTER_OPTIONS, ()))
+        if not self.parser and (dash := self._find_dash(words[: len(words) - literal_count])):
+            raise InvalidRequestError(
+                dash.message, hint=f"{dash.hint}; if it is data, put `--` before it"
+            )
+
+    def _find_dash(self, words: list[str]) -> SubstitutedDash | None:
         """Return an argument that looks like one of the options with the wrong kind of dash."""
         return find_substituted_dash(words, self._options)
 

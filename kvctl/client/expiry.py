@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Iterable
 from numbers import Integral, Real
 from typing import NamedTuple
 
@@ -37,6 +38,12 @@ def parse_expiry(ttl_s: object, expires_ms: object) -> Expiry:
             hint="omit the TTL to store the value permanently",
         )
     return Expiry(max(1, math.ceil(round(float(ttl_s) * 1000, 3))), is_relative=True)
+
+
+def latest_expiry(times_ms: Iterable[int | None]) -> int | None:
+    """Return when the last of several values expires, or None if one never does or none exists."""
+    times_ms = list(times_ms)
+    return None if None in times_ms else max(filter(None, times_ms), default=None)
 
 
 def check_expires_ms(expires_ms: object) -> int:

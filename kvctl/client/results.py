@@ -10,6 +10,7 @@ import base64
 from collections.abc import Container, Sequence
 from typing import Any, ClassVar, Literal, NamedTuple, NoReturn, Self
 
+from kvctl.client.expiry import latest_expiry
 from kvctl.errors import ConflictError
 from kvctl.text.command_hints import kvctl_command
 from kvctl_node.causality.causal_context import (
@@ -315,6 +316,13 @@ class GetResult:
             self._typed_value(sibling) if type(sibling.tail) is TypedTail else sibling.value
             for sibling in self._live_siblings()
         )
+
+    @property
+    def expires_ms(self) -> int | None:
+        """The Unix time in milliseconds at which the key's last value expires, or None if the key
+        is not found or has a permanent value. Pass it to the `put` that resolves the siblings.
+        """
+        return latest_expiry(version.expires_ms for version in self.siblings if not version.deleted)
 
     @property
     def value(self) -> bytes | None:

@@ -25,12 +25,10 @@ class StderrRelay:
     """A writer that prints a program's messages at once, with unprintable characters escaped."""
 
     def __init__(self) -> None:
-        self.has_output = False
         self._is_line_open = False
         self._decoder = codecs.getincrementaldecoder("utf-8")("surrogateescape")
 
     def write(self, chunk: bytes) -> None:
-        self.has_output = True
         self._is_line_open = not chunk.endswith(b"\n")
         write_stderr(escape_unprintable(self._decoder.decode(chunk), keep="\n"))
 

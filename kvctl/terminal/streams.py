@@ -59,17 +59,26 @@ def is_stdin_piped() -> bool:
     return _is_pipe(sys.stdin)
 
 
+def is_stdin_redirected() -> bool:
+    """Return True if standard input comes from another process or from a regular file."""
+    return is_stdin_piped() or stat.S_ISREG(_file_mode(sys.stdin))
+
+
 def is_stdout_piped() -> bool:
     """Return True if another process reads standard output."""
     return _is_pipe(sys.stdout)
 
 
 def _is_pipe(stream: TextIO) -> bool:
-    try:
-        mode = os.fstat(stream.fileno()).st_mode
-    except io.UnsupportedOperation:  # The calling program replaced the stream.
-        return False
+    mode = _file_mode(stream)
     return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)  # Some shells use sockets as pipes.
+
+
+def _file_mode(stream: TextIO) -> int:
+    try:
+        return os.fstat(stream.fileno()).st_mode
+    except io.UnsupportedOperation:  # The calling program replaced the stream.
+        return 0
 
 
 def write_stderr(text: str) -> None:

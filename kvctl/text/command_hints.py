@@ -18,7 +18,7 @@ CLUSTERLESS_COMMANDS = frozenset(
 """Commands that do not target a single cluster, or that create their own."""
 
 NO_WILDCARDS = "wildcards are not supported: `*` in a prefix matches only itself"
-"""The warning in front of a suggestion to list keys by a literal prefix."""
+"""The error in front of a suggestion to list keys by a literal prefix."""
 
 QUOTED = r"""(?<!\w)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*")"""
 """Pattern for a shell-quoted string. An apostrophe after a letter (node's) does not start one."""

@@ -52,6 +52,10 @@ def conflicts(
         reporting_gaps(run, partial=partial) as gaps,
         closing(_ConflictListing(run.out)) as listing,
     ):
+        if run.is_pattern(prefix):
+            keys = client.scan(prefix, keys_only=True, limit=1, via=via, gaps=gaps)
+            if next(keys, None) is None:
+                run.reject_pattern("conflicts", prefix)
         for result in client.scan(prefix, conflicts_only=True, limit=limit, via=via, gaps=gaps):
             siblings = result.siblings
             count += 1
@@ -69,12 +73,8 @@ def conflicts(
     else:
         matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
         run.out.note_if_table(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
-    if not count:
-        run.warn_if_pattern("conflicts", prefix)
-        if prefix in (b"list", b"ls", b"show", b"all"):
-            run.out.note(
-                f"hint: {prefix.decode()!r} is a key prefix here; omit it to match all keys"
-            )
+    if not count and prefix in (b"list", b"ls", b"show", b"all"):
+        run.out.note(f"hint: {prefix.decode()!r} is a key prefix here; omit it to match all keys")
 
 
 class _ConflictListing:

@@ -19,17 +19,16 @@ from kvctl.cli.options import (
     WriteQuorum,
     check_mutually_exclusive,
 )
-from kvctl.cli.parameters import AFTER_OPTIONS
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
-from kvctl.cli.suggestions import hint_for_pattern, usage_hint
+from kvctl.cli.stdin_arguments import reject_dash
+from kvctl.cli.suggestions import usage_hint
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.terminal.streams import is_stdin_piped
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.client import PutResult
+    from kvctl.client import KeyValueClient, PutResult
     from kvctl.client.operations import WriteOptions
 
 
@@ -67,11 +66,12 @@ def delete(
 
     Several keys are validated first, and then deleted concurrently. If only some are deleted, the
     command lists the others and exits with code 4. In a script, put `--` before the keys, so that
-    no key is mistaken for an option or for another command, as in `del node n1`.
+    no key is mistaken for an option or for another command, as in `del node n1`. Without
+    `--`, the key - is rejected if there is input, and so is a key with a `*` if it does not exist.
 
     With --prefix, the command prints the number of deleted keys. It is not atomic, so keys that are
     written meanwhile may survive. If it fails partway, it reports what remains and exits with
-    code 4.
+    code 4. A prefix with a `*` is an error if it matches no key.
 
     Examples:
       kvctl del user:1
@@ -97,17 +97,18 @@ def delete(
         raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
     if dry_run:
         raise InvalidRequestError("--dry-run requires --prefix")
+    reject_dash(run, "del", "keys", "key", "other_keys")
     if other_keys:
         _delete_several(run, [key, *other_keys], at, {"w": w, "mode": mode, "via": via})
         return ExitCode.DONE
     with run.connect(at, w=w) as client:
+        _reject_patterns(run, client, via)
         write = partial(
             client.delete, key, context=context, w=w, mode=mode, level=at.level, via=via,
             if_revision=if_revision, if_value=if_value,
         )  # fmt: skip
         show = partial(_show_delete, run, context)
         run_write(run, client, "delete", write, show, trace=trace, explain=explain)
-    _warn_if_dash(run, [key])
     return ExitCode.DONE
 
 
@@ -118,18 +119,19 @@ def _delete_several(
 
     delete_several.check_arguments(run)
     with run.connect(at, w=options["w"]) as client:
+        _reject_patterns(run, client, options["via"])
         delete_several.delete_several(run, client, keys, {**options, "level": at.level})
-    _warn_if_dash(run, keys)
 
 
-def _warn_if_dash(run: Invocation, keys: list[bytes]) -> None:
-    """Warn if the key `-` was probably meant to read the keys from a pipe."""
-    is_deliberate = run.batch_line is not None or "-" in run.raw_values(AFTER_OPTIONS)
-    if b"-" in keys and not is_deliberate and is_stdin_piped():
-        run.out.warn(
-            "deleted the key '-'; `del` does not read keys from standard input",
-            hint="pipe NUL-separated keys, as from `kvctl scan -0`, to `xargs -0 -r kvctl del --`",
-        )
+def _reject_patterns(run: Invocation, client: KeyValueClient, via: str | None) -> None:
+    """Reject a key that contains `*` and does not exist, unless it follows `--`."""
+    for word in run.words_before_separator("key", "other_keys"):
+        if "*" in word and not client.get(os.fsencode(word), via=via).found:
+            raise InvalidRequestError(
+                f"key '{word}' not found, and wildcards are not supported",
+                hint="use --prefix to match keys by prefix, or put `--` before the keys if you "
+                "mean the character",
+            )
 
 
 def _delete_prefix(
@@ -157,10 +159,5 @@ def _show_delete(
         run.out.json_line({**result.to_json(), "found": False, **extra})
     else:
         run.out.note_if_table(f"key '{result.text}' not found; nothing to delete")
-        if hint := hint_for_pattern(result.text):
-            run.out.note_if_table(f"hint: {hint}")
-    if result.text in run.engine.config.names:  # `kvctl rm n5` probably meant the node.
-        run.out.warn(
-            f"{result.text} is a node, but this command only deletes keys",
-            hint=f"run `kvctl node rm {result.text}` to remove the node",
-        )
+        if result.text in run.engine.config.names:  # `kvctl rm n5` may have meant the node.
+            run.out.note(f"hint: run `kvctl node rm {result.text}` to remove the node of that name")

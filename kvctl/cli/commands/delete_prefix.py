@@ -101,6 +101,8 @@ def delete_prefix(
         run.out.warn(f"interrupted: {deletion.summary()}", hint=hint)
         raise
     error = deletion.error
+    if error is None and not deletion.matched:
+        run.reject_pattern("del", prefix, "--prefix")
     if run.out.is_json:
         counts = deletion.matched, deletion.deleted, deletion.unknown
         run.out.json_line(DeletePrefixDocument(*counts, deletion.is_scan_complete))
@@ -116,8 +118,6 @@ def delete_prefix(
             ) from error
         run.out.warn(deletion.summary())
         raise error
-    if not deletion.matched:
-        run.warn_if_pattern("del", prefix, "--prefix")
 
 
 def preview_prefix(run: Invocation, client: KeyValueClient, prefix: bytes, via: str | None) -> None:
@@ -128,9 +128,9 @@ def preview_prefix(run: Invocation, client: KeyValueClient, prefix: bytes, via: 
         matched += 1
         if not run.out.is_json:
             run.out.line(escape_line(result.key))
+    if not matched:
+        run.reject_pattern("del", prefix, "--prefix")
     if run.out.is_json:
         run.out.json_line(DeletePrefixDocument(matched, 0, 0, scan_complete=True))
     else:
         run.out.note(f"dry run: would delete {pluralize(matched, 'key')}")
-    if not matched:
-        run.warn_if_pattern("del", prefix, "--prefix")

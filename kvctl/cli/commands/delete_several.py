@@ -7,9 +7,6 @@ from typing import TYPE_CHECKING
 
 from kvctl.cli.backpressure import backpressure_for
 from kvctl.cli.context import Invocation
-from kvctl.cli.parameters import AFTER_OPTIONS
-from kvctl.cli.registration import load_commands
-from kvctl.cli.registry import COMMANDS
 from kvctl.cli.render.siblings import abbreviate_key
 from kvctl.engine.node_selectors import check_names
 from kvctl.schemas.data import DeleteKeysDocument
@@ -45,22 +42,13 @@ def check_arguments(run: Invocation) -> None:
                 f"--{name.replace('_', '-')} cannot be used with several keys",
                 hint="use a separate `del` for each key, for example in `kvctl batch`",
             )
-    words = _words_before_separator(run)
-    if dash := load_commands(COMMANDS["del"].module)["del"].find_dash(words):
-        raise InvalidRequestError(  # A warning has already explained the dash.
-            f"ambiguous argument {dash.word!r}", hint="if it is a key, put `--` before the keys"
-        )
+    words = run.words_before_separator("key", "other_keys")
     for position, word in enumerate(words):
         hints = _OPTION_NAMES if position else _OPTION_NAMES | _OTHER_COMMANDS
         if hint := hints.get(word.lower()):
             raise InvalidRequestError(
                 f"ambiguous argument {word!r}", hint=f"{hint}, or put `--` before the keys"
             )
-
-
-def _words_before_separator(run: Invocation) -> list[str]:
-    words = [*run.raw_values("key"), *run.raw_values("other_keys")]
-    return words[: len(words) - len(run.raw_values(AFTER_OPTIONS))]
 
 
 def delete_several(
@@ -77,12 +65,10 @@ def delete_several(
         check_names(nodes, [options["via"]])
     errors = _delete_in_chunks(run, client, keys, options)
     _report(run, keys, errors)
-    words = _words_before_separator(run)
+    words = run.words_before_separator("key", "other_keys")
     if words and all(word in nodes for word in words):
-        run.out.warn(
-            "the arguments are names of nodes, but this command only deletes keys",
-            hint=f"run `{kvctl_command('node rm', *words)}` to remove the nodes",
-        )
+        remove = kvctl_command("node rm", *words)
+        run.out.note(f"hint: run `{remove}` to remove the nodes of those names")
 
 
 def _check_keys(client: KeyValueClient, keys: Sequence[bytes]) -> None:

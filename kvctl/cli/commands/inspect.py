@@ -114,11 +114,12 @@ def _list_records(run: Invocation, node: str, prefix: bytes) -> ExitCode:
                 listing.show(page)
     finally:
         run.out.note_truncated()
+    if not found:
+        run.reject_pattern("inspect", prefix, "--prefix")
     run.out.end_items()
     if not found:
         matching = f" with prefix '{escape_line(prefix)}'" if prefix else ""
         run.out.note_if_table(f"{node} has no records{matching}")
-        run.warn_if_pattern("inspect", prefix, "--prefix")
     return ExitCode.DONE
 
 

@@ -121,7 +121,6 @@ def load(
             loader = external.ExternalLoader(
                 client, reporter.on_rejection, in_flight=in_flight, merge=merge
             )
-            stack.callback(loader.warn_about_merges, run.out)
         else:
             client = stack.enter_context(run.connect(at, w=w))
             in_flight = in_flight or client.usual_in_flight

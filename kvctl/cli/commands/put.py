@@ -25,10 +25,9 @@ from kvctl.cli.options import (
 from kvctl.cli.parameters import Ttl
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
+from kvctl.cli.stdin_arguments import read_value
 from kvctl.engine.capabilities import Capability
-from kvctl.terminal.streams import is_stdin_piped, open_stdin
-from kvctl_node.config.fixed_settings import VALUE_SIZE_HINT
-from kvctl_node.errors import InvalidRequestError, TooLargeError
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import PutResult
@@ -69,7 +68,8 @@ def put(
 
     Unless you pass --context or --blind, the write overwrites the versions that a quorum read
     currently returns. If the value starts with a dash, precede it with `--`, as in
-    `kvctl put KEY -- -5`. To compute a value from the current one, use `kvctl update`.
+    `kvctl put KEY -- -5`. An empty pipe is rejected, because it usually means that a command has
+    failed. To compute a value from the current one, use `kvctl update`.
 
     A write with `--context` or `--blind` waits for W replicas. A plain `put` or `del` also reads
     the versions that it replaces, so it waits for the larger of R and W. An `incr`, `set add` or
@@ -96,53 +96,15 @@ def put(
     if value is None:
         hint = _HINT_NO_VALUE if run.batch_line is None else _HINT_NO_VALUE_IN_BATCH
         raise InvalidRequestError("missing argument VALUE", hint=hint)
-    is_empty_pipe = False
     if value == b"-" and run.batch_line is None:
-        value = _read_stdin(run)
-        is_empty_pipe = not value and is_stdin_piped()
-    show = partial(_show_put, run, is_blind=blind, is_empty_pipe=is_empty_pipe)
+        value = read_value(run, _HINT_NO_VALUE)
+
+    def show(result: PutResult, extra: dict[str, Any]) -> None:
+        show_put(run, result, "stored", extra, is_blind=blind)
+
     with run.connect(at, w=w) as client:
         write = partial(
             client.put, key, value, w=w, mode=mode, level=at.level, context=context, blind=blind,
             via=via, ttl_s=ttl_s, if_revision=if_revision, if_value=if_value, if_absent=if_absent,
         )  # fmt: skip
         run_write(run, client, "write", write, show, trace=trace, explain=explain)
-
-
-def _show_put(
-    run: Invocation,
-    result: PutResult,
-    extra: dict[str, Any],
-    *,
-    is_blind: bool,
-    is_empty_pipe: bool,
-) -> None:
-    show_put(run, result, "stored", extra, is_blind=is_blind)
-    if not is_empty_pipe:
-        return
-    if Capability.SIBLINGS in run.engine.capabilities:
-        safe_command = "kvctl update KEY -- COMMAND"
-    else:
-        safe_command = "COMMAND > FILE && kvctl put KEY - < FILE"
-    run.out.warn(
-        f"stored an empty value under key '{result.text}', because the pipe was empty",
-        hint=f"use `{safe_command}`, which writes nothing if the command fails",
-    )
-
-
-def _read_stdin(run: Invocation) -> bytes:
-    """Read the value from stdin.
-
-    Raises `TooLargeError` as soon as the input exceeds the size limit, or `OSError` if reading
-    fails.
-    """
-    stream = open_stdin("cannot read the value: standard input is a terminal", _HINT_NO_VALUE)
-    limit = run.engine.config.limits.value_bytes_max
-    value = stream.read(limit + 1)
-    if len(value) > limit:
-        can_move = Capability.BACKUP in run.engine.capabilities
-        raise TooLargeError(
-            f"value is too large: the limit is {limit} bytes",
-            hint=VALUE_SIZE_HINT if can_move else "use a smaller value",
-        )
-    return value

@@ -13,7 +13,7 @@ import sys
 from typing import Annotated
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.merge_command import PIPEFAIL_HINT, run_merge_command
+from kvctl.cli.merge_command import run_merge_command
 from kvctl.cli.options import DcOptions, Key, Via, check_mutually_exclusive
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import (
@@ -23,17 +23,23 @@ from kvctl.cli.render.siblings import (
     show_put,
     show_siblings,
 )
+from kvctl.cli.stdin_arguments import read_value
 from kvctl.client import GetResult, Version
 from kvctl.client.observing import KeyReader, observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import ExitCode
-from kvctl.terminal.streams import is_stdin_piped
+from kvctl.errors import ExitCode, KvctlError
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 _ONE_KEY_HINT = "resolve one key at a time, as with `xargs -n 1`"
+
+
+class NoConflictError(KvctlError):
+    """The key has no siblings for the given value to replace, so nothing was written."""
+
+    exit_code = ExitCode.NO
 
 
 @command("resolve", needs=Capability.SIBLINGS, ignore_broken_pipe=True)
@@ -45,8 +51,10 @@ def resolve(
     ] = None,
     *,
     pick: Annotated[str | None, "DOT", "Version to keep, such as n1:3."] = None,
-    value: Annotated[bytes | None, "V", "New value that replaces all versions."] = None,
-    merge: Annotated[str | None, "CMD", "Shell command whose output replaces all versions."] = None,
+    value: Annotated[
+        bytes | None, "V", "New value that replaces all versions, or - to read standard input."
+    ] = None,
+    merge: Annotated[str | None, "CMD", "Bash command whose output replaces all versions."] = None,
     via: Via = None,
     at: DcOptions,
 ) -> ExitCode:
@@ -54,11 +62,15 @@ def resolve(
 
     The command prints the versions that it replaces. The write uses their causal context, so any
     version that is written concurrently survives as a sibling. Without --pick, --value or --merge,
-    the command only lists the versions and exits with code 6. The --merge command receives the
-    versions as JSON Lines on standard input; a tombstone's `value` is null. Picking a tombstone
-    deletes the key. --pick keeps the version's expiry, whereas a value from --value or --merge
-    never expires. A counter or a set conflicts only with a version of another type. --pick keeps
-    its type, whereas --value and --merge store a plain value.
+    the command only lists the versions and exits with code 6.
+
+    The --merge command receives the versions as JSON Lines on standard input; a tombstone's `value`
+    is null. Nothing is written if it prints nothing, or if any stage of its pipeline fails.
+
+    Picking a tombstone deletes the key. --pick keeps the version's expiry. A value from --value or
+    --merge expires when the last sibling would have, and never if one is permanent. A counter or a
+    set conflicts only with a version of another type. --pick keeps its type, whereas --value and
+    --merge store a plain value.
 
     Examples:
       kvctl resolve cart:7                    show the versions
@@ -74,22 +86,21 @@ def resolve(
     value = value if new_value is None else new_value
     check_mutually_exclusive(pick=pick, value=value, merge=merge)
     only_lists = pick is None and value is None and merge is None
-    merge_problems: list[str] = []
     with run.connect(at) as client:
         current = observe_key(client, key, via=via) if only_lists else client.get(key, via=via)
         if not current.found:
             raise KeyNotFoundError(f"key '{current.text}' not found")
+        if value == b"-":  # The versions are read first, so a write during a slow pipe survives.
+            value = read_value(run, "pipe the value in, or pass it as an argument")
+        picked = None if pick is None else _picked_version(current, pick)
         if len(current.siblings) == 1:
-            if run.out.is_json:
-                run.out.json_line(current.to_json())
-            run.out.note(f"key '{current.text}' has only one version; nothing to resolve")
+            _report_no_conflict(run, current, value)
             return ExitCode.DONE
         _reject_ambiguous_value(current, os.fsdecode(new_value or b""))
-        _reject_second_key(client, current, new_value, via)
-        picked = None if pick is None else _picked_version(current, pick)
+        _reject_second_key(client, current, None if new_value == b"-" else new_value, via)
         if merge is not None:
             versions = (sibling.to_json() for sibling in current.siblings)
-            value = run_merge_command(current.text, versions, merge, merge_problems.append)
+            value = run_merge_command(current.text, versions, merge)
         elif value is None and picked is None:
             show_siblings(run, current)
             run.out.note(f"hint: {conflict_hint(current)}")
@@ -100,24 +111,29 @@ def resolve(
                 run.out.note(f"replacing {format_dot(version.dot)}={replaced}")
         if picked is None:
             assert value is not None
-            result = client.put(current.key, value, context=current.context, via=via)
+            result = client.put(
+                current.key, value, context=current.context, via=via, expires_ms=current.expires_ms
+            )
         else:
             result = keep_version(client, current, picked, via=via)
     show_put(run, result, "deleted" if picked and picked.deleted else "resolved")
-    for problem in merge_problems:
-        _warn_about_merge(run, current.text, value, problem)
-    if merge is None and value == b"-" and is_stdin_piped():
-        _warn_about_dash(run, current.text)
     return ExitCode.DONE
 
 
-def _reject_ambiguous_value(current: GetResult, text: str) -> None:
-    """Reject a VALUE argument that seems to name a version, or standard input as in `put`."""
-    if text == "-":
-        raise InvalidRequestError(
-            "`resolve` does not read a value from standard input",
-            hint="use `--merge CMD` to store a command's output, or `--value -` to store a dash",
+def _report_no_conflict(run: Invocation, current: GetResult, value: bytes | None) -> None:
+    """Report a key with one version. Raises `NoConflictError` if that version is not `value`."""
+    if value is not None and value != current.siblings[0].value:
+        raise NoConflictError(
+            f"key '{current.text}' has no siblings, and holds another value; nothing was written",
+            hint="use `kvctl put` to overwrite it",
         )
+    if run.out.is_json:
+        run.out.json_line(current.to_json())
+    run.out.note(f"key '{current.text}' has only one version; nothing to resolve")
+
+
+def _reject_ambiguous_value(current: GetResult, text: str) -> None:
+    """Reject a VALUE argument that seems to name a version."""
     versions = _versions_by_dot(current)
     if text in versions or re.fullmatch(r"n[0-9]+:[0-9]+", text):
         keep = kvctl_command("resolve", current.text, options=["--pick", text])
@@ -149,22 +165,6 @@ def _reject_second_key(
             f"'{other.text}' is another key with siblings, but `resolve` takes only one key",
             hint=f"{_ONE_KEY_HINT}, or run `{store}` to store that text",
         )
-
-
-def _warn_about_merge(run: Invocation, key: str, value: bytes | None, problem: str) -> None:
-    stored = f"'{run.out.format_value(value, terminal=True)}'" if value else "an empty value"
-    run.out.warn(
-        f"stored {stored} under key '{key}', although the merge command {problem}",
-        hint=PIPEFAIL_HINT,
-    )
-
-
-def _warn_about_dash(run: Invocation, key: str) -> None:
-    run.out.warn(
-        f"stored '-' under key '{key}', because --value does not read standard input",
-        hint="use `kvctl resolve KEY --merge CMD` to store a command's output, or "
-        "`kvctl put KEY -` to replace the dash",
-    )
 
 
 def _versions_by_dot(result: GetResult) -> dict[str, Version]:

@@ -67,13 +67,14 @@ def scan(
             with run.out.batched():
                 for result in page:
                     show(result)
+    if not found:
+        run.reject_pattern("scan", prefix)
     run.out.end_items()
     run.out.note_truncated()
     if not found:
         prefix_text = prefix.decode(errors="replace")
         message = "no reachable keys found" if gaps else "no keys found"
         run.out.note_if_table(f"{message} with prefix '{prefix_text}'" if prefix else message)
-        run.warn_if_pattern("scan", prefix)
     if listing.conflicts:
         keys = pluralize(listing.conflicts, "key has", "keys have")
         operands = [prefix.decode(errors="surrogateescape")] if prefix else []

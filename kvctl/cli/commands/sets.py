@@ -8,6 +8,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, InitialTtl, Key, RequestMode, Trace, Via, WriteQuorum
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import maybe_trace, show_put
+from kvctl.cli.stdin_arguments import reject_dash
 from kvctl.engine.capabilities import Capability
 from kvctl.text.plural import pluralize
 
@@ -37,6 +38,7 @@ def add(
       kvctl set add cart:7 milk eggs
       kvctl set add seen:today alice --ttl 24h
     """
+    reject_dash(run, "set add", "elements", "elements")
     with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
         result = client.set_add(
             key, *elements, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s
@@ -63,6 +65,7 @@ def remove(
     Examples:
       kvctl set rm cart:7 milk
     """
+    reject_dash(run, "set rm", "elements", "elements")
     with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
         result = client.set_remove(key, *elements, w=w, mode=mode, level=at.level, via=via)
     show_put(run, result, f"removed {pluralize(result.changed, 'element')} from")

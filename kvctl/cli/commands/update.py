@@ -173,8 +173,8 @@ def run_update_command(words: Sequence[str], value: bytes, bytes_max: int) -> by
 def _siblings_hint(key: str) -> str:
     merge = kvctl_command("resolve", key, options=["--merge", "CMD"])
     return (
-        f"run `{merge}` to merge them, which removes any TTL; to apply concurrent updates one at a "
-        "time, use a linearizable key (see `kvctl help data-types`)"
+        f"run `{merge}` to merge them; to apply concurrent updates one at a time, "
+        "use a linearizable key (see `kvctl help data-types`)"
     )
 
 
@@ -199,7 +199,7 @@ def _retry_conflicts(
                 error.hint = "try again when the key is less busy, or use a faster command"
                 raise
         time.sleep(random.uniform(0, min(_BACKOFF_MAX_S, _BACKOFF_MIN_S * 2**attempts)))
-        expires_ms, current = _expires_ms(current), read()
+        expires_ms, current = current.expires_ms, read()
         if expires_ms is not None:  # Otherwise, --default could recreate a lease without its TTL.
             _require_unexpired(expires_ms, current)
 
@@ -221,24 +221,18 @@ def _input_value(current: GetResult, default: bytes | None) -> bytes:
     return value
 
 
-def _expires_ms(result: GetResult) -> int | None:
-    """Return when a key's last value expires, or None if the key is absent or permanent."""
-    times_ms = [version.expires_ms for version in result.siblings if not version.deleted]
-    return None if None in times_ms else max(filter(None, times_ms), default=None)
-
-
 def _current_expiry(earlier: GetResult, read: Callable[[], GetResult]) -> int | None:
     """Return the expiry that the new value keeps. Raises `KeyExpiredError`.
 
     If a concurrent write has extended the expiry, the new value must live as long. Otherwise, it
     would expire first, and silently resolve the conflict in that write's favor.
     """
-    expires_ms = _expires_ms(earlier)
+    expires_ms = earlier.expires_ms
     if expires_ms is None:
         return None
     latest = read()
     _require_unexpired(expires_ms, latest)
-    return _expires_ms(latest)
+    return latest.expires_ms
 
 
 def _require_unexpired(expires_ms: int, latest: GetResult) -> None:

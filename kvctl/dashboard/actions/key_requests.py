@@ -70,8 +70,8 @@ def resolve_siblings(
 ) -> Resolution:
     """Read the key again and replace its siblings with the result of `merge`.
 
-    The result inherits the expiry of the sibling `picked`, if any. Raise `ChangedMeanwhileError`
-    without writing if the siblings' dots differ from `expected`.
+    The result inherits the expiry of the sibling `picked`, or else of the key. Raise
+    `ChangedMeanwhileError` without writing if the siblings' dots differ from `expected`.
     """
     with connect(engine) as client:
         current = client.get(key)
@@ -90,7 +90,7 @@ def resolve_siblings(
             return Resolution(keep_version(client, current, kept), ())
         values = {version.dot: version.value for version in current.siblings}
         expiries = {version.dot: version.expires_ms for version in current.siblings}
-        expires_ms = None if picked is None else expiries[picked]
+        expires_ms = current.expires_ms if picked is None else expiries[picked]
         result = write(client, key, merge(values), expires_ms, context=current.context)
     return Resolution(result, tuple(values.values()), tuple(expiries.values()))
 

@@ -151,6 +151,8 @@ def _batch(actions: Sequence[Action], verb: str, preview: Sequence[str] = ()) ->
 
 
 def _resolve_command(conflict: KeyConflict, rule: str, value: str) -> tuple[str, ...]:
+    if value == "-":  # `--value -` would read standard input.
+        rule, value = "--merge", "printf %s -"
     return command_arguments("resolve", [conflict.key], [rule, value])
 
 

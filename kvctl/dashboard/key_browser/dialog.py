@@ -34,7 +34,6 @@ from kvctl.dashboard.key_browser.requests import (
     KeyPage,
     KeyStore,
     content_of,
-    expiry_of,
     parse_ttl_field,
 )
 from kvctl.dashboard.screens import Dialog, is_typing
@@ -313,7 +312,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         text, ttl = _editable_text(seen), ""
         if seen.type not in typed_edits.HELP:  # Saving a draft again could repeat an update.
             text, ttl = self._drafts.get(key, (text, ttl))
-        expires_ms = expiry_of(seen)
+        expires_ms = seen.expires_ms
         left = None if expires_ms is None else format_time_left(expires_ms, self._monitor.now_ms)
         data_type = seen.type or "value"
         editor = KeyEditor(key, text, ttl, time_left=left, data_type=data_type)

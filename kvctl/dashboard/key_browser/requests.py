@@ -43,11 +43,6 @@ def parse_ttl_field(text: str) -> float | None:
     return parse_ttl(text, option="the TTL") if text else None
 
 
-def expiry_of(result: GetResult) -> int | None:
-    """Return the time at which a key's value expires. A key with siblings has no single expiry."""
-    return result.siblings[0].expires_ms if len(result.siblings) == 1 else None
-
-
 def content_of(version: Version) -> bytes | None:
     """Return a version's value, or a set as `{a, b}`. None is a tombstone."""
     elements = version.elements
@@ -87,7 +82,7 @@ class KeyEntry(NamedTuple):
             kind = f"rev {result.revision}"
         size = sum(map(size_of, siblings))
         is_cut = len(shown) < len(value)
-        return cls(result.text, len(siblings), size, preview, expiry_of(result), kind, is_cut)
+        return cls(result.text, len(siblings), size, preview, result.expires_ms, kind, is_cut)
 
 
 class KeyPage(NamedTuple):
@@ -209,7 +204,7 @@ class KeyStore:
         if ttl_s is not None and ttl_s != math.inf:
             self._engine.require(Capability.EXPIRY, "a TTL")
             return self._client.put(seen.key, value, context=context, ttl_s=ttl_s)
-        expires_ms = expiry_of(seen) if ttl_s is None else None
+        expires_ms = seen.expires_ms if ttl_s is None else None
         if expires_ms is not None and expires_ms <= time.time() * 1000:
             raise KvctlError(
                 "the value has expired; nothing was written",

@@ -10,15 +10,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
-from kvctl.cli.merge_command import PIPEFAIL_HINT, run_merge_command
+from kvctl.cli.merge_command import run_merge_command
+from kvctl.client.expiry import latest_expiry
 from kvctl.client.results import encode_value
 from kvctl.extensions.targets.base import encode_key
 from kvctl.extensions.targets.client_adapter import THREADS_MAX, StorePending
 from kvctl.schemas.data import DefinitionDocument
-from kvctl.terminal.output import Output, Table, escape_line
+from kvctl.terminal.output import Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
-from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry, quote_text
+from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry
 from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.outage import OutageDetector
@@ -118,9 +119,6 @@ class ExternalLoader(Loader):
         """Create a loader. `merge` is a shell command that merges siblings into one value."""
         self._client = client
         self._merge = merge
-        self._suspect_merges = 0
-        """The number of merges in which an early stage of the command may have failed."""
-        self._first_suspect_merge = ""
         self._verifier = LoadVerifier()
         tally = _VerifiedTally(on_rejection, self._verifier)
         super().__init__(tally, in_flight=in_flight, outage=_ExternalOutageDetector(in_flight))
@@ -148,8 +146,9 @@ class ExternalLoader(Loader):
             self.tally.count_failed(number, record.key, error)
             return
         # A merged value lives as long as the longest-lived value that it was merged from.
-        times = [expires_ms for version, expires_ms in record.with_expiry() if version is not None]
-        expires_ms = None if None in times else max(filter(None, times), default=None)
+        expires_ms = latest_expiry(
+            ms for version, ms in record.with_expiry() if version is not None
+        )
         self._verifier.record(encode_key(record.key), value, expires_ms)
         queue.add(number, LoadedRecord(record.key, (value,), pack_expiry([expires_ms])))
 
@@ -165,22 +164,4 @@ class ExternalLoader(Loader):
         documents = (
             {"value": text, "enc": enc, "deleted": deleted} for deleted, text, enc in values
         )
-        problems: list[str] = []
-        merged = run_merge_command(record.key, documents, self._merge, problems.append)
-        if problems and not self._suspect_merges:
-            self._first_suspect_merge = (
-                f"for key {quote_text(record.key)}, it {problems[0]}, and the merged value is "
-                f"{quote_text(merged.decode(errors='replace'))}"
-            )
-        self._suspect_merges += bool(problems)
-        return merged
-
-    def warn_about_merges(self, out: Output) -> None:
-        """Print one warning for all merges whose command may have failed without saying so."""
-        if self._suspect_merges:
-            records = pluralize(self._suspect_merges, "record")
-            out.warn(
-                f"used the merge command's output for {records}, although it may have failed: "
-                f"{self._first_suspect_merge}",
-                hint=PIPEFAIL_HINT,
-            )
+        return run_merge_command(record.key, documents, self._merge)

@@ -1,59 +1,80 @@
-"""Tests that a command warns if it stores what a failed stage of a pipeline left behind."""
+"""Tests that a command does not store what a failed stage of a pipeline left behind."""
 
 from __future__ import annotations
 
 import pytest
 
+SIBLINGS = [b"eggs", b"milk"]
+
 
 @pytest.mark.parametrize(
-    ("value", "stdin", "stored", "warns"),
+    ("value", "stdin", "code", "stored"),
     [
-        ("-", {"piped": b""}, b"", True),
-        ("-", {"piped": b"new"}, b"new", False),
-        ("-", {"stdin": b""}, b"", False),
-        ("", {"piped": b""}, b"", False),
+        ("-", {"piped": b""}, 2, b"old"),
+        ("-", {"piped": b"new"}, 0, b"new"),
+        ("-", {"stdin": b""}, 0, b""),
+        ("", {"piped": b""}, 0, b""),
     ],
 )
-def test_put_warns_about_an_empty_pipe(kvctl, simulated, value, stdin, stored, warns):
+def test_put_rejects_only_an_empty_pipe(kvctl, simulated, value, stdin, code, stored):
+    kvctl("put", "doc", "old")
     result = kvctl("put", "doc", value, "-q", **stdin)
-    assert (result.code, simulated.values("doc")) == (0, [stored])
-    assert ("kvctl update" in result.stderr) == warns
+    assert (result.code, simulated.values("doc")) == (code, [stored])
+
+
+@pytest.mark.parametrize("options", [["--value", "-"], ["-"]])
+@pytest.mark.parametrize(
+    ("piped", "code", "stored"), [(b"new", 0, [b"new"]), (b"-", 0, [b"-"]), (b"", 2, SIBLINGS)]
+)
+def test_resolve_reads_a_value_as_put_does(kvctl, simulated, options, piped, code, stored):
+    simulated.write_siblings("cart", *SIBLINGS)
+    result = kvctl("resolve", "cart", *options, piped=piped)
+    assert (result.code, sorted(simulated.values("cart"))) == (code, stored)
 
 
 @pytest.mark.parametrize(
-    ("options", "stdin", "stored", "warns"),
+    "command",
     [
-        (("--value", "-"), {"piped": b"new"}, b"-", True),
-        (("--value", "-"), {}, b"-", False),
-        (("--merge", "printf %s -"), {"piped": b""}, b"-", False),
-        (("--merge", "grep absent | head -1"), {}, b"", True),
-        (("--merge", "(echo broken >&2; false) | printf null"), {}, b"null", True),
-        (("--merge", "printf null"), {}, b"null", False),
+        "true",
+        "echo",
+        "false | printf null",
+        "false | yes | head -1",
+        "(false | printf null) | cat",
+        "false | printf null; echo",
+        "merge() { false | printf null; }; merge",
+        "trap true EXIT; false | printf null",
     ],
 )
-def test_resolve_warns_about_a_suspect_value(kvctl, simulated, options, stdin, stored, warns):
-    simulated.write_siblings("cart", b"eggs", b"milk")
-    result = kvctl("resolve", "cart", "-q", *options, **stdin)
+def test_a_merge_that_fails_or_prints_nothing_changes_nothing(kvctl, simulated, command):
+    simulated.write_siblings("cart", *SIBLINGS)
+    result = kvctl("resolve", "cart", "--merge", command)
+    assert (result.code, sorted(simulated.values("cart"))) == (1, SIBLINGS)
+
+
+@pytest.mark.parametrize(
+    ("command", "stored"),
+    [
+        ("yes | head -1", b"y\n"),
+        ("yes | head -1 && printf end", b"y\nend"),
+        ("echo progress >&2; printf new", b"new"),
+        ("cat | grep -q absent || printf none", b"none"),
+    ],
+)
+def test_sigpipe_and_messages_do_not_fail_a_merge(kvctl, simulated, command, stored):
+    simulated.write_siblings("cart", *SIBLINGS)
+    result = kvctl("resolve", "cart", "--merge", command)
     assert (result.code, simulated.values("cart")) == (0, [stored])
-    assert ("warning: stored" in result.stderr) == warns
-
-
-@pytest.mark.parametrize(
-    ("stdin", "warns"),
-    [
-        ({"piped": b"put doc ne"}, True),
-        ({"piped": b"put doc ne\nget doc"}, False),
-        ({"stdin": b"put doc ne"}, False),
-    ],
-)
-def test_batch_warns_about_a_write_that_may_be_truncated(kvctl, simulated, stdin, warns):
-    result = kvctl("batch", "-q", **stdin)
-    assert (result.code, simulated.values("doc")) == (0, [b"ne"])
-    assert ("warning" in result.stderr) == warns
-
-
-def test_a_rejected_write_is_not_reported_as_stored(kvctl, simulated):
-    simulated.stop("n2", "n3")
-    result = kvctl("put", "doc", "-", piped=b"")
-    assert result.code == 3
     assert "warning" not in result.stderr
+
+
+def test_a_merge_without_bash_changes_nothing(kvctl, simulated, monkeypatch, tmp_path):
+    simulated.write_siblings("cart", *SIBLINGS)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    result = kvctl("resolve", "cart", "--merge", "printf new")
+    assert (result.code, sorted(simulated.values("cart"))) == (1, SIBLINGS)
+    assert "bash" in result.stderr
+
+
+def test_a_piped_batch_needs_no_final_newline(kvctl, simulated):
+    result = kvctl("batch", "-q", piped=b"put doc new")
+    assert (result.code, result.stderr, simulated.values("doc")) == (0, "", [b"new"])

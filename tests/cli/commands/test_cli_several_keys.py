@@ -148,7 +148,7 @@ def test_deleting_node_names_points_to_node_rm(kvctl: Command, simulated: Simula
 
 
 @pytest.mark.parametrize(
-    ("line", "is_pipe", "warns"),
+    ("line", "is_pipe", "is_rejected"),
     [
         ("del -", True, True),
         ("del a -", True, True),
@@ -157,10 +157,10 @@ def test_deleting_node_names_points_to_node_rm(kvctl: Command, simulated: Simula
         ("batch", True, False),
     ],
 )
-def test_deleting_a_dash_warns_in_a_pipeline(
-    kvctl: Command, simulated: SimulatedStore, line: str, is_pipe: bool, warns: bool
+def test_deleting_a_dash_is_rejected_in_a_pipeline(
+    kvctl: Command, simulated: SimulatedStore, line: str, is_pipe: bool, is_rejected: bool
 ) -> None:
     fill(simulated, "-")
     result = kvctl(*line.split(), piped=b"del -\n" if is_pipe else None)
-    assert (result.code, "xargs" in result.stderr) == (0, warns)
-    assert simulated.stored_keys() == []
+    assert (result.code, "xargs" in result.stderr) == (2 * is_rejected, is_rejected)
+    assert simulated.stored_keys() == ["-"] * is_rejected

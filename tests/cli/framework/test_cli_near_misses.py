@@ -15,13 +15,13 @@ def no_nodes_to_notify(monkeypatch):
 @pytest.mark.parametrize(
     ("line", "code", "working"),
     [
-        ("scan tmp/*", 0, "scan tmp/"),
+        ("scan tmp/*", 2, "scan tmp/"),
         ("dump tmp/*", 0, "dump tmp/"),
-        ("conflicts tmp/*", 0, "conflicts tmp/"),
-        ("watch tmp/* --for 1ms", 0, "watch tmp/ --for 1ms"),
-        ("del --prefix tmp/*", 0, "del --prefix tmp/"),
-        ("del --prefix tmp/* --dry-run", 0, "del --prefix tmp/ --dry-run"),
-        ("del --prefix tmp/*.log", 0, "scan tmp/ --keys-only"),
+        ("conflicts tmp/*", 2, "conflicts tmp/"),
+        ("watch tmp/* --for 1ms", 2, "watch tmp/ --for 1ms"),
+        ("del --prefix tmp/*", 2, "del --prefix tmp/"),
+        ("del --prefix tmp/* --dry-run", 2, "del --prefix tmp/ --dry-run"),
+        ("del --prefix tmp/*.log", 2, "scan tmp/ --keys-only"),
         ("del tmp/ --prefix", 2, "del --prefix tmp/"),
         ("del --dry-run tmp/ --prefix", 2, "del --prefix tmp/ --dry-run"),
         ("del tmp/ --prefix --dry-run", 2, "del --prefix tmp/ --dry-run"),
@@ -51,7 +51,7 @@ def test_a_literal_asterisk_that_matches_gets_no_warning(kvctl):
         ("scan --keys\u2011only", 2, "--keys-only"),
         ("—version", 2, "--version"),
         ("node —help", 2, "--help"),
-        ("put k —blind", 0, "--blind"),
+        ("put k —blind", 2, "--blind"),
     ],
 )
 def test_a_substituted_dash_is_named(kvctl, line, code, flag):

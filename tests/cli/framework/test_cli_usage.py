@@ -347,7 +347,7 @@ def test_global_options_work_in_any_position_and_the_last_wins(
     store.objects["k"] = stored_object(b"v")
     assert kvctl("-o", "json", "get", "k").document["key"] == "k"
     assert kvctl("-ojson", "get", "k", "--output=plain").stdout == b"v"
-    kvctl("-c", "a", "--timeout", "2s", "get", "k", "-c", "b")
+    kvctl("-c", "b", "--timeout", "1s", "get", "k", "--timeout", "2s")
     assert (store.connected["cluster"], store.connected["timeout_s"]) == ("b", 2.0)
     assert kvctl("config", "-o", "json", "explain", "r=1").document["r"] == 1
 

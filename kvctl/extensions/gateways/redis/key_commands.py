@@ -18,6 +18,7 @@ from kvctl.extensions.gateways.redis.key_batch import KeyState
 from kvctl.extensions.gateways.redis.key_scheduler import Procedure, Step
 from kvctl.extensions.gateways.redis.read_modify_write import (
     Entry,
+    expiry_of,
     read_step,
     string_of,
     write_step,
@@ -76,17 +77,16 @@ def _resolve(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) 
     _, key, value, *token = arguments
     if len(token) > 1:
         reply.set_error("syntax error: expected KV.RESOLVE key value [token from KV.CONTEXT]")
-    elif token:
-        context = token[0].decode("ascii", "replace")
-        gateway.batch.check(key, value, context=context)
+        return
+    context = token[0].decode("ascii", "replace") if token else None
+    gateway.batch.check(key, value, context=context)
 
-        def steps() -> Procedure[Value]:
-            yield write_step(gateway.batch, Entry(value), reply.session.w, context)
-            return STATUS_OK
+    def steps() -> Procedure[Value]:
+        current = yield read_step(gateway.batch, reply.session.r)
+        yield write_step(gateway.batch, Entry(value, expiry_of(current)), reply.session.w, context)
+        return STATUS_OK
 
-        gateway.scheduler.run(key, steps(), reply.complete)
-    else:
-        gateway.scheduler.put(key, value, reply.session.w, reply.complete_put)
+    gateway.scheduler.run(key, steps(), reply.complete)
 
 
 def _quorum(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:

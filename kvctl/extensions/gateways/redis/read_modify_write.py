@@ -14,6 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from kvctl.client.expiry import latest_expiry
 from kvctl.extensions.gateways.redis.key_batch import KeyBatch, KeyState
 from kvctl.extensions.gateways.redis.key_scheduler import Procedure, Step
 from kvctl.extensions.gateways.redis.resp_encoder import conflict_error, wrong_type_error
@@ -60,8 +61,7 @@ def entry_of(result: KeyState) -> Entry:
 
 def expiry_of(result: KeyState) -> int | None:
     """Return the time at which a key's last value expires, or None if one of them never does."""
-    times = [version.expires_ms for version in result.siblings if not version.deleted]
-    return None if None in times else max(filter(None, times), default=None)
+    return latest_expiry(version.expires_ms for version in result.siblings if not version.deleted)
 
 
 def read_step(batch: KeyBatch, r: int | None) -> Step:

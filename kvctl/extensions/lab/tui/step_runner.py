@@ -144,7 +144,9 @@ class StepRunner:
                     DIM,
                     "type `:time` to advance the clock",
                 )
-            case ("resolve", key, rule, choice) if step := self._resolution_step(key, rule, choice):
+            case ("resolve", key, "--pick" | "--value" as rule, choice) if (
+                step := self._resolution_step(key, rule, choice)
+            ):
                 self.try_take(step)
             case () | ("resolve", *_):
                 hint = "type `:put KEY VALUE` to replace the siblings with a new value"

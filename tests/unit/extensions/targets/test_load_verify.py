@@ -74,22 +74,14 @@ def test_counters_and_sets_are_rejected_and_the_rest_is_verified(
 
 
 @pytest.mark.parametrize(
-    ("merge", "suspect_value"),
-    [
-        ("grep absent | head -1", "''"),
-        ("(echo broken >&2; false) | printf null", "'null'"),
-        ("printf null", None),
-    ],
+    ("merge", "is_loaded"),
+    [("true", False), ("false | printf null", False), ("echo note >&2; printf null", True)],
 )
-def test_merges_whose_first_stage_failed_are_loaded_with_one_warning(
-    merge: str, suspect_value: str | None, monkeypatch: pytest.MonkeyPatch
+def test_a_merge_whose_first_stage_failed_is_not_loaded(
+    merge: str, is_loaded: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(client_adapter, "open_target", lambda *_: MemoryTarget())
     record = b'{"key":"k%d","siblings":[{"value":"a"},{"value":"b"}]}\n'
     records = record % 1 + record % 2
     result = Command(monkeypatch)("load", "--target", "redis://", "--merge", merge, stdin=records)
-    assert result.code == 0 and "verified 2 keys" in result.stderr
-    _, *warnings = result.stderr.split("warning:")
-    assert len(warnings) == (suspect_value is not None)
-    for warning in warnings:
-        assert all(part in warning for part in ("2 records", "'k1'", suspect_value, "pipefail"))
+    assert (result.code == 0, "verified 2 keys" in result.stderr) == (is_loaded, is_loaded)

@@ -70,6 +70,19 @@ def test_the_expiry_of_siblings_is_reported_but_not_changed(
     assert gateway.batch.puts == 0
 
 
+@pytest.mark.parametrize("has_token", [False, True])
+@pytest.mark.parametrize(
+    ("other", "other_ms", "ttl"), [(b"b", NOW_MS + 9000, 9), (None, None, 2), (b"b", None, -1)]
+)
+def test_a_resolved_value_expires_with_the_last_sibling(
+    gateway: MemoryGateway, other: bytes | None, other_ms: int | None, ttl: int, has_token: bool
+) -> None:
+    gateway.batch.objects[b"k"] = stored_object(b"a", other, expires_ms=[NOW_MS + 2000, other_ms])
+    token = gateway.pipeline("KV.CONTEXT k").split()[2] if has_token else ""
+    assert gateway.pipeline(f"KV.RESOLVE k merged {token}".strip()) == "+OK"
+    assert gateway.pipeline("TTL k") == f":{ttl}"
+
+
 def test_a_failed_read_writes_nothing(gateway: MemoryGateway) -> None:
     gateway.batch.objects[b"k"] = stored_object(b"v")
     gateway.batch.failures[b"k"] = UnavailableError("down")
