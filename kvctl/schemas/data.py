@@ -387,9 +387,6 @@ class ChangeDocument(Document, kw_only=True):
     the read failed, and with `--keys-only`."""
     position: str
     """Position in the change stream. Pass it to `--after` to resume after this write."""
-    missed: int
-    """Number of writes since the previous line that nodes skipped while they did not know of a
-    watch on the prefix, including writes to other keys. If it is not 0, read your keys again."""
     initial: bool | UnsetType = UNSET
     """True for an existing key that `--initial` lists, and otherwise omitted. Then `at` is the time
     of the listing, `dot` is that of the first version, and `node` and `position` are empty."""

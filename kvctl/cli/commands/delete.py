@@ -71,7 +71,8 @@ def delete(
 
     With --prefix, the command prints the number of deleted keys. It is not atomic, so keys that are
     written meanwhile may survive. If it fails partway, it reports what remains and exits with
-    code 4. A prefix with a `*` is an error if it matches no key.
+    code 4. A prefix with a `*` is an error if it matches no key. --dry-run fails if too few
+    replicas of a key respond for W; it does not check --level.
 
     Examples:
       kvctl del user:1
@@ -141,7 +142,7 @@ def _delete_prefix(
 
     with run.connect(at, w=options["w"]) as client:
         if dry_run:
-            delete_prefix.preview_prefix(run, client, prefix, options["via"])
+            delete_prefix.preview_prefix(run, client, prefix, options)
         else:
             delete_prefix.delete_prefix(run, client, prefix, options)
 

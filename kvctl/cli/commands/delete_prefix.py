@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from os import fsdecode
@@ -9,6 +10,8 @@ from typing import TYPE_CHECKING
 
 from kvctl.cli.backpressure import backpressure_for
 from kvctl.cli.context import Invocation
+from kvctl.client import Client
+from kvctl.client.ordered_reads import read_in_order
 from kvctl.engine.capabilities import Capability
 from kvctl.schemas.data import DeletePrefixDocument
 from kvctl.terminal.output import OutputFormat, escape_line
@@ -21,7 +24,7 @@ from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult, KeyValueClient
-    from kvctl.client.operations import WriteOptions
+    from kvctl.client.operations import GetOptions, WriteOptions
 
 
 class PrefixDeletion:
@@ -120,17 +123,41 @@ def delete_prefix(
         raise error
 
 
-def preview_prefix(run: Invocation, client: KeyValueClient, prefix: bytes, via: str | None) -> None:
-    """List the keys that `delete_prefix` would delete."""
+def preview_prefix(
+    run: Invocation, client: KeyValueClient, prefix: bytes, options: WriteOptions
+) -> None:
+    """List the keys that `delete_prefix` would delete, and fail if they lack a write quorum."""
     run.out.ignore_broken_pipe = False
+    probe = _write_quorum_probe(run, client, options)
+    results = client.scan(prefix, keys_only=True, via=options["via"])
     matched = 0
-    for result in client.scan(prefix, keys_only=True, via=via):
-        matched += 1
+    while keys := [result.key for result in islice(results, BATCH_KEYS if probe else 1)]:
+        if probe:
+            deque(read_in_order(client, keys, probe), maxlen=0)
+        matched += len(keys)
         if not run.out.is_json:
-            run.out.line(escape_line(result.key))
+            for key in keys:
+                run.out.line(escape_line(key))
     if not matched:
         run.reject_pattern("del", prefix, "--prefix")
     if run.out.is_json:
         run.out.json_line(DeletePrefixDocument(matched, 0, 0, scan_complete=True))
     else:
         run.out.note(f"dry run: would delete {pluralize(matched, 'key')}")
+
+
+def _write_quorum_probe(
+    run: Invocation, client: KeyValueClient, options: WriteOptions
+) -> GetOptions | None:
+    """Return the options of a read that needs as many replicas as a delete does.
+
+    Return None if the scan needs them already, or with --level, which no read can reproduce.
+    """
+    w, mode = options["w"], options["mode"]
+    is_builtin = isinstance(client, Client)
+    if is_builtin and w is None and not (config := run.engine.config).replicas:
+        w = config.quorum.w if config.quorum.w > config.quorum.r else None
+    if run.raw_values("level") or not (w or mode):
+        return None
+    probe: GetOptions = {"r": w, "mode": mode, "via": options["via"]}
+    return probe | {"repair": "none", "allow_stale": False} if is_builtin else probe

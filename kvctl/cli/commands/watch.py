@@ -3,7 +3,8 @@
 A watch starts in this order, which leaves no gap (see `kvctl_node.runtime.watched_prefixes`):
 
 1. It registers its prefix, and the nodes confirm it. Every write that they acknowledge from then on
-   has an event. A node that confirms late, or never, counts the writes that it skips.
+   has an event. A node that confirms late, or never, reports any write that it skips, and the
+   watch then fails.
 2. It opens the event logs at their ends.
 3. With `--initial`, it scans the prefix, and so finds the writes that were acknowledged earlier.
    Like a backup, the scan assumes that they used at least the cluster's default write quorum.
@@ -23,7 +24,8 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.cli.registration import command
-from kvctl.cli.watch.discrepancies import MissedWrites, OutdatedLines
+from kvctl.cli.watch.cursor import RESTART_HINT
+from kvctl.cli.watch.discrepancies import OutdatedLines
 from kvctl.cli.watch.feed import ChangeFeed, parse_position
 from kvctl.cli.watch.lines import Change, show_change, show_initial
 from kvctl.cli.watch.registration import notify_nodes, registered
@@ -36,6 +38,7 @@ from kvctl.terminal.output import Output
 from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.events import NodeEvent
 
 POLL_INTERVAL_S = 0.1
 CONFIRM_TIMEOUT_S = 2.0
@@ -82,10 +85,10 @@ def watch(
     If it yields no value, the text line starts with `unknown` instead of `put`. An update of a
     counter or a set is reported as a put, with the current total or elements.
 
-    Repair, expiry and writes with an unknown outcome can change a key without a line. Writes can
-    also be missed if a node is unresponsive when the watch starts, or if --after spans a time
-    without a watch. Their number appears in a warning and in the `missed` field of the next JSON
-    line. A watch fails if it falls so far behind that its events are gone.
+    Repair, expiry and writes with an unknown outcome can change a key without a line. The watch
+    exits with code 1 if it may have missed any other write. That happens if it falls so far behind
+    that its events are gone, or if a busy node did not know of it: because --after spans a time
+    without a watch, or because the node was unresponsive when the watch started.
 
     --initial leaves no gap before the changes, but may print a key twice. It fails if the scan is
     incomplete. Without it, the command waits for a stopped cluster to start. With --for, all
@@ -106,7 +109,7 @@ def watch(
     start = None if after is None else parse_position(after)
     directory, config = run.builtin().open()
     if not exact:
-        run.warn_if_pattern("watch", prefix)
+        run.reject_pattern("watch", prefix)
     if run.options.timeout is not None and for_ is None:
         run.out.note("--timeout limits each read of a value; use --for DURATION to end the watch")
     keys = _KeyFilter(prefix.decode("utf-8", "replace"), exact)
@@ -114,7 +117,7 @@ def watch(
         try:
             stack.enter_context(registered(directory, keys.prefix))
         except HomeError as error:
-            run.out.warn(f"writes may be missed under heavy load: {error.message}")
+            run.out.warn(f"the watch will fail under heavy load: {error.message}")
         timeout_s = CONFIRM_TIMEOUT_S if initial else START_DELAY_MAX_S
         confirmed = notify_nodes(directory, keys.prefix, timeout_s)
         feed = stack.enter_context(closing(ChangeFeed(directory, start, for_, run.out.warn)))
@@ -141,7 +144,7 @@ def _warn_if_running(run: Invocation, unconfirmed: Sequence[str]) -> None:
     running = run.builtin().running_nodes() if unconfirmed else ()
     if names := [name for name in unconfirmed if name in running]:
         run.out.warn(
-            f"{', '.join(names)} did not confirm the watch, so writes may be missed",
+            f"{', '.join(names)} did not confirm the watch, so the watch can fail under load",
             "run `kvctl status` to check for unresponsive nodes",
         )
 
@@ -160,11 +163,11 @@ def _follow(
 ) -> int:
     """Print changes until the feed ends or `limit` is reached, and return their number."""
     count = 0
-    with closing(MissedWrites(out, keys.prefix)) as gaps, closing(OutdatedLines(out)) as outdated:
+    with closing(OutdatedLines(out)) as outdated:
         while True:
             changes: list[Change] = []
             try:
-                for change in _poll_changes(feed, keys, gaps):
+                for change in _poll_changes(feed, keys):
                     changes.append(change)
                     count += 1
                     if count == limit:
@@ -173,7 +176,6 @@ def _follow(
                 _print_changes(out, client, changes, outdated)
                 raise
             _print_changes(out, client, changes, outdated)
-            gaps.warn_if_due()
             if count == limit or (feed.is_idle and feed.is_ending):
                 return count
             if feed.is_idle:
@@ -181,12 +183,23 @@ def _follow(
             sleep_while_stdout_open(POLL_INTERVAL_S if feed.is_idle else 0)
 
 
-def _poll_changes(feed: ChangeFeed, keys: _KeyFilter, gaps: MissedWrites) -> Iterator[Change]:
+def _poll_changes(feed: ChangeFeed, keys: _KeyFilter) -> Iterator[Change]:
     for event in feed.poll():
         if event.kind == "writes_skipped":
-            gaps.add(event)
+            _reject_skipped_writes(event, keys.prefix)
         elif event.kind == "key_written" and keys.matches(str(event.fields.get("key"))):
-            yield Change(event, feed.position, gaps.take())
+            yield Change(event, feed.position)
+
+
+def _reject_skipped_writes(event: NodeEvent, prefix: str) -> None:
+    """Raise `MissedChangesError` unless a `writes_skipped` event excludes the prefix."""
+    if not prefix.startswith(tuple(event.fields.get("watched", ()))):
+        scope = ", which may include keys with this prefix" if prefix else ""
+        raise MissedChangesError(
+            f"missed writes that {event.node} left out of its event log while it knew of no "
+            f"watch{scope}",
+            hint=RESTART_HINT,
+        )
 
 
 def _print_changes(

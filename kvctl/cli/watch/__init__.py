@@ -6,5 +6,5 @@
 * `feed`: merges the logs of all nodes, as they join and leave.
 * `values`: reads the changed keys in batches.
 * `lines`: prints the keys and changes.
-* `discrepancies`: warns about missed writes, and about last lines that are out of date.
+* `discrepancies`: warns about last lines that are out of date.
 """

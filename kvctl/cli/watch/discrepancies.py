@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import time
 from typing import NamedTuple
 
@@ -10,57 +9,12 @@ from kvctl.cli.watch.lines import Change, expects_later_line
 from kvctl.cli.watch.values import Outcome
 from kvctl.terminal.output import Output
 from kvctl.text.plural import pluralize
-from kvctl_node.protocol.events import NodeEvent
 
 LATER_LINE_WAIT_S = 1.0
 """The time to wait for a write's event, because a read can see a write before it is recorded."""
 OUTDATED_KEYS_MAX = 100_000
 """The number of outdated lines at which a watch that never catches up warns anyway."""
-WARNING_INTERVAL_S = 1.0
-"""Minimum time between warnings about missed writes."""
-_MISSED_HINT = (
-    "nodes sample writes until they learn of a watch; "
-    "start a new watch with --initial to read all keys again"
-)
 _OUTDATED_HINT = "use the `now` field of -o jsonl instead of `op` to mirror keys"
-
-
-class MissedWrites:
-    """A counter of skipped writes, reported on stderr and in the next output record."""
-
-    def __init__(self, out: Output, prefix: str) -> None:
-        self._prefix = prefix
-        self._out = out
-        self._scope = " (counting all keys, not only the prefix)" if prefix else ""
-        self._since_record = self._since_warning = 0
-        self._next_warning_s = -math.inf
-        self._hint = _MISSED_HINT
-
-    def add(self, event: NodeEvent) -> None:
-        """Count a `writes_skipped` event, unless it excludes the prefix."""
-        count = event.fields.get("count")
-        is_excluded = self._prefix.startswith(tuple(event.fields.get("watched", ())))
-        if isinstance(count, int) and not is_excluded:
-            self._since_record += count
-            self._since_warning += count
-
-    def take(self) -> int:
-        """Return the number of writes missed since the previous call."""
-        missed, self._since_record = self._since_record, 0
-        return missed
-
-    def warn_if_due(self) -> None:
-        """Warn about missed writes, unless the previous warning was too recent."""
-        if time.monotonic() >= self._next_warning_s:
-            self.close()
-
-    def close(self) -> None:
-        """Warn about any missed writes that have not been reported yet."""
-        if self._since_warning:
-            missed = pluralize(self._since_warning, "write")
-            self._out.warn(f"missed {missed} under heavy load{self._scope}", self._hint)
-            self._since_warning, self._hint = 0, ""
-            self._next_warning_s = time.monotonic() + WARNING_INTERVAL_S
 
 
 class _OutdatedLine(NamedTuple):

@@ -19,7 +19,6 @@ class Change(NamedTuple):
 
     event: NodeEvent
     position: str
-    missed: int
 
     @property
     def key(self) -> str:
@@ -43,7 +42,6 @@ def show_initial(out: Output, result: GetResult, *, keys_only: bool) -> None:
             "sure": True,
             "now": None if keys_only else [sibling.to_json() for sibling in siblings],
             "position": "",
-            "missed": 0,
             "initial": True,
         }
     )
@@ -95,7 +93,6 @@ def _print_json(out: Output, change: Change, current: GetResult | None) -> None:
             "sure": fields.get("sure", True),
             "now": None if current is None else [item.to_json() for item in current.siblings],
             "position": change.position,
-            "missed": change.missed,
         }
     )
 

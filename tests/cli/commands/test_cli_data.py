@@ -46,13 +46,7 @@ STORED = {
         ),
         ("del a:1", 0, "", ""),
         ("del nosuch", 0, "", ""),
-        (
-            "rm n5",
-            0,
-            "",
-            "warning: n5 is a node, but this command only deletes keys\n"
-            "hint: run `kvctl node rm n5`",
-        ),
+        ("rm n5", 0, "", "hint: run `kvctl node rm n5`"),
         ("scan a:", 0, "a:1\t1\na:2\tx\\ny\n", ""),
         ("scan t", 6, "two\n", "warning: key 'two' has 2 conflicting versions\nerror: 1 key has"),
         ("scan t --keys-only", 0, "two\n", ""),
@@ -67,7 +61,9 @@ STORED = {
             "error: key 'two' has no version 'n9:1'\nhint: pick one of these versions: n1:1,",
         ),
         ("resolve two --pick n1:1 --value x", 2, "", "error: --pick and --value cannot be"),
-        ("resolve a:1 --value x", 0, "", "key 'a:1' has only one version; nothing to resolve"),
+        ("resolve a:1 --value x", 1, "", "error: key 'a:1' has no siblings"),
+        ("resolve a:1 --pick n9:9", 2, "", "error: key 'a:1' has no version"),
+        ("resolve a:1 --value 1", 0, "", "key 'a:1' has only one version; nothing to resolve"),
         ("resolve nope --value x", 1, "", "error: key 'nope' not found"),
         ("resolve two --merge false", 1, "", "error: the merge command exited with code 1;"),
         ("resolve two --merge cat>&2", 1, "", '{"key":"two"'),
@@ -89,7 +85,6 @@ def test_piped_data_goes_to_stdout_and_messages_to_stderr(
     ("line", "told"),
     [
         ("del nosuch", "key 'nosuch' not found; nothing to delete\n"),
-        ("del user:*", "key 'user:*' not found; nothing to delete\nhint: wildcards"),
         (
             "get user:*",
             "error: key 'user:*' not found\n"

@@ -23,7 +23,7 @@ TOO_MUCH = b"x" * 2 * LIMIT
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in (
-        "check.history.formats.ENTRY_BYTES_MAX",
+        "extensions.check.history.formats.ENTRY_BYTES_MAX",
         "cli.merge_command.OUTPUT_BYTES_MAX",
         "dashboard.feeds.replay.ENTRY_BYTES_MAX",
         "gateway.settings.SECRET_BYTES_MAX",

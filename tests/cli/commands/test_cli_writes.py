@@ -69,7 +69,7 @@ def test_resolve_suggests_picking_the_version_that_a_value_argument_names(
 @pytest.mark.parametrize(
     ("words", "problem", "advice"),
     [
-        (["-"], "standard input", "--merge"),
+        (["-"], "standard input", "pipe"),
         (["both", "--value", "b"], "--value", "xargs"),
         (["basket"], "'basket'", "xargs"),
     ],
@@ -225,13 +225,13 @@ def test_messages_on_a_terminal_name_their_subject_and_suggest_commands_that_par
         ("set add tags a b", 0, "2 new elements"),
         ("set rm tags a", 0, "1 element"),
         ("del n1", 0, "kvctl node rm n1"),
-        ("del user*", 0, "user*"),
-        ("del --prefix user*", 0, "kvctl del --prefix user"),
-        ("del --prefix user* --dry-run", 0, "--prefix user"),
+        ("del user*", 2, "user*"),
+        ("del --prefix user*", 2, "kvctl del --prefix user"),
+        ("del --prefix user* --dry-run", 2, "--prefix user"),
         ("del --prefix -w 3", 2, "kvctl del --prefix 3 -w"),
         ("del --prefix user --dry-run", 0, "1 key"),
         ("conflicts", 0, "n1"),
-        ("conflicts c*", 0, "kvctl conflicts c"),
+        ("conflicts c*", 2, "kvctl conflicts c"),
         ("resolve cart", 6, "kvctl resolve cart"),
         ("resolve cart --pick n9:9", 2, "n1:1, n1:2"),
         ("resolve cart --merge false", 1, "1"),
@@ -269,7 +269,10 @@ def test_deleting_a_prefix_without_a_quorum_deletes_nothing_and_says_so(
         "unknown": 0,
         "scan_complete": True,
     }
+    assert kvctl("del", "--prefix", "a", "--dry-run", "-w", "3").text.count("a") == 2
     simulated.stop("n3")
+    assert kvctl("del", "--prefix", "a", "--dry-run", "-w", "3").code == 3
+    assert kvctl("del", "--prefix", "a", "--dry-run", "-w", "2").code == 0
     result = kvctl("del", "--prefix", "a", "-w", "3", "--mode", "strict", "-o", "json")
     assert result.code == 3
     assert result.document == {"matched": 2, "deleted": 0, "unknown": 0, "scan_complete": True}

@@ -16,7 +16,7 @@ def no_nodes_to_notify(monkeypatch):
     ("line", "code", "working"),
     [
         ("scan tmp/*", 2, "scan tmp/"),
-        ("dump tmp/*", 0, "dump tmp/"),
+        ("dump tmp/*", 2, "dump tmp/"),
         ("conflicts tmp/*", 2, "conflicts tmp/"),
         ("watch tmp/* --for 1ms", 2, "watch tmp/ --for 1ms"),
         ("del --prefix tmp/*", 2, "del --prefix tmp/"),

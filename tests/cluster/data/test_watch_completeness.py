@@ -131,7 +131,6 @@ def watching(cluster, directory):
             process.kill()
     lines += map(json.loads, output.read_text().splitlines())
     assert "missed" not in errors.read_text()
-    assert not any(line["missed"] for line in lines)
 
 
 @pytest.mark.sample("1")

@@ -63,13 +63,13 @@ def test_a_delete_that_leaves_a_sibling_causes_a_warning(cluster, capsys):
     context = client.put("d", "a").context
     client.put("d", "b")
     client.delete("d", context=context)
-    show_change(Output(None), Change(last_write(cluster, "d"), "", 0), client.get("d"))
+    show_change(Output(None), Change(last_write(cluster, "d"), ""), client.get("d"))
     assert "still exists" in capsys.readouterr().err
 
 
 def test_an_unknown_value_differs_from_an_empty_one(cluster, capsys):
     def show(outcome, format=OutputFormat.PLAIN):
-        show_change(Output(format), Change(last_write(cluster, "e"), "", 0), outcome)
+        show_change(Output(format), Change(last_write(cluster, "e"), ""), outcome)
         printed = capsys.readouterr()
         return printed.out, "warning" in printed.err
 
