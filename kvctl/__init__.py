@@ -72,6 +72,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.errors import CopiedClusterError as CopiedClusterError
     from kvctl.errors import HomeError as HomeError
     from kvctl.errors import KvctlError as KvctlError
+    from kvctl.errors import LastCopyError as LastCopyError
     from kvctl.errors import LockedError as LockedError
     from kvctl.errors import NameTakenError as NameTakenError
     from kvctl.errors import NewerFormatError as NewerFormatError
@@ -203,6 +204,7 @@ _EXPORTS = {
         "CopiedClusterError",
         "HomeError",
         "KvctlError",
+        "LastCopyError",
         "LockedError",
         "NameTakenError",
         "NewerFormatError",

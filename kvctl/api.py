@@ -230,7 +230,7 @@ class Cluster:
         Raises:
             `ContradictionError`: An option conflicts with the existing cluster.
             `ConfigError`: The configuration is invalid.
-            `NodeStartError`: A node failed to start.
+            `NodeStartError`: A node, a gateway or the autoscaler failed to start.
             `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
         with self._open() as engine:
@@ -462,20 +462,25 @@ class Cluster:
             return engine.resume(*nodes)
 
     def wipe(self, *nodes: str, wait: bool = True, force: bool = False) -> tuple[str, ...]:
-        """Delete the data on nodes (by default, all) to simulate disk loss.
+        """Delete the data on nodes to simulate disk loss.
 
         Nodes that were running or dead restart empty and rebuild from their peers. Stopped nodes
         stay stopped.
 
         Args:
             wait: Whether to wait until the restarted nodes are ready.
-            force: Whether to wipe a Cassandra node that holds the last replica of some data.
+            force: Whether to proceed if the nodes may hold the last copy of some data. A temporary
+                cluster needs this only to lose part of a Cassandra keyspace.
 
         Raises:
-            `ContradictionError`: A Cassandra keyspace would lose data, and `force` is false.
+            `InvalidRequestError`: No node was specified.
+            `LastCopyError`: Data may be lost, and `force` is false.
             `NodeStartError`: A node failed to start.
             `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
+        if not nodes:
+            hint = "specify the nodes to wipe, or call `reset()` to erase all data"
+            raise InvalidRequestError("no nodes specified", hint=hint)
         with self._open() as engine:
             return engine.wipe(*nodes, wait=wait, force=force)
 
@@ -517,10 +522,10 @@ class Cluster:
 
         Args:
             lost: Whether to force-remove the nodes without streaming, because their disks are
-                permanently lost. This issues a Python warning if data may be lost, or if a node
-                is still running.
-            force: With `lost`, whether to proceed if too few nodes remain to reach consensus, or
-                if the removal overrules an earlier one that blocks the remaining nodes.
+                permanently lost. This issues a Python warning if a node is still running.
+            force: With `lost`, whether to proceed if some data would lose its last replica, if
+                too few nodes remain to reach consensus, or if the removal overrules an earlier
+                one that blocks the remaining nodes.
 
         Raises:
             `ConfigError`: A node does not exist.
@@ -986,7 +991,8 @@ class Cluster:
     def set_http_gateway(self, settings: HttpGatewaySettings | None) -> None:
         """Start, reconfigure or stop the HTTP gateway, as `set_gateway` does for Redis.
 
-        An unusable token file raises `ConfigError`, and missing aiohttp raises `NodeStartError`.
+        An unusable token file raises `ConfigError`. Without aiohttp, this raises
+        `InvalidRequestError`.
         """
         self._builtin().set_gateway(HTTP, settings)
 

@@ -143,6 +143,12 @@ class AlreadyRunningError(ContradictionError):
     """The operation requires a stopped node or cluster, but it is running (exit code 2)."""
 
 
+class LastCopyError(ContradictionError):
+    """The operation may erase the last copy of some data, and was not forced (exit code 2)."""
+
+    kind = ContradictionError.kind
+
+
 class ConflictError(KvctlError):
     """The key has siblings, and no way to resolve them was specified (exit code 6)."""
 

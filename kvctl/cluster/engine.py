@@ -343,9 +343,12 @@ class BuiltinEngine(Engine):
         return resumed
 
     def wipe(self, *nodes: str, wait: bool = True, force: bool = False) -> tuple[str, ...]:
+        from kvctl.cluster.lifecycle.last_copies import reject_last_copies
         from kvctl.cluster.lifecycle.nodes import wipe_nodes
 
         with self._lock() as state:
+            if not force:
+                reject_last_copies(state, state.select_nodes(nodes))
             return wipe_nodes(state, nodes, timeout_s=self._ready_timeout_s(wait))
 
     def has_last_copies(self, *nodes: str) -> bool:

@@ -26,7 +26,7 @@ class MembershipChange:
     gives_up: bool = False
     """Whether the leaving nodes are force-removed without streaming their data."""
     by_force: bool = False
-    """Whether to skip the vote on the force-removal, because a quorum no longer exists."""
+    """Whether to accept data loss, and to skip the vote if a quorum no longer exists."""
     capacities: Mapping[str, float] = field(default_factory=dict)
 
     @property

@@ -16,11 +16,13 @@ def execute_change(
 ) -> None:
     """Begin a change, and wait until it is complete. `timeout_s` limits the wait for it to begin.
 
-    Issues a warning, at `stacklevel`, if force-removed nodes are still running or may hold the last
-    replica of some data.
+    Raises `LastCopyError` if the change would discard the last replica of some data, unless it is
+    forced. Otherwise, warns at `stacklevel` of what a force-removal may cost.
     """
     if change.gives_up:
         cost = members.cost(change)
+        if not change.by_force:
+            cost.reject_loss()
         for message in filter(None, (cost.running_warning("lost=True"), *cost.warnings())):
             warnings.warn(message, stacklevel=stacklevel)
     plan = members.begin(change, timeout_s=timeout_s)

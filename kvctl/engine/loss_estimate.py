@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from kvctl.errors import LastCopyError
 from kvctl.text.plural import pluralize
 
 
@@ -41,6 +42,15 @@ class DataLossEstimate(NamedTuple):
                 "acknowledged writes may be lost: a write needed only "
                 f"{pluralize(self.enough_for_writes, 'replica')}, so it may not have reached "
                 "any of the remaining nodes"
+            )
+
+    def reject_loss(self) -> None:
+        """Raise `LastCopyError` if any token range would lose all of its replicas."""
+        if self.partitions:
+            raise LastCopyError(
+                "this change would discard the last replica of some keys",
+                hint="if any of these nodes still has its disk, start that node; otherwise add "
+                "--force (in Python, `force=True`) to accept the data loss",
             )
 
     def running_warning(self, option: str) -> str:

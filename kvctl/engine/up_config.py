@@ -84,7 +84,10 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
                 '`dc = "a"`',
             )
         if base.replicas and options.replicas and {*base.replicas.values()} != {options.replicas}:
-            announcements = ("--replicas is ignored; set [replicas] in a file with data centers",)
+            raise ContradictionError(
+                f"--replicas {options.replicas} does not match the configuration file",
+                hint="omit --replicas, or edit [replicas] in the file",
+            )
     config = msgspec.structs.replace(overlay(base, options), name=name)
     config.validate()
     return config, announcements

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from kvctl.errors import HomeError, NodeStartError
+from kvctl.errors import HomeError
 from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import (
     HOST,
@@ -25,7 +25,7 @@ from kvctl.gateway.settings import (
 )
 from kvctl.paths import ClusterDirectory
 from kvctl.text.install_hints import extra_hint
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.storage.disk import durable_file
 
 _SECRET_BYTES: Final = 24
@@ -123,7 +123,7 @@ class GatewayKind(ABC, Generic[SettingsT]):
         return False
 
     def check(self, settings: SettingsT) -> None:
-        """Raise `ConfigError` or `NodeStartError` if the gateway could not start."""
+        """Raise `ConfigError` or `InvalidRequestError` if the gateway could not start."""
         try:  # The gateway decodes its settings from a file, and a constructor checks no types.
             msgspec.json.decode(msgspec.json.encode(settings), type=self.settings_type)
         except (TypeError, UnicodeError, msgspec.ValidationError) as error:
@@ -197,7 +197,9 @@ class _Redis(GatewayKind[GatewaySettings]):
     def check(self, settings: GatewaySettings) -> None:
         super().check(settings)
         if settings.scripts and find_spec("lupa") is None:
-            raise NodeStartError("Lua scripts require the lupa package", hint=extra_hint("lua"))
+            raise InvalidRequestError(
+                "Lua scripts require the lupa package", hint=extra_hint("lua")
+            )
         if settings.scripts and not settings.auth:
             raise ConfigError(
                 "Lua scripts require a password",
@@ -237,7 +239,7 @@ class _Http(GatewayKind[HttpGatewaySettings]):
 
     def check(self, settings: HttpGatewaySettings) -> None:
         if not self.is_installed():
-            raise NodeStartError(
+            raise InvalidRequestError(
                 "the HTTP gateway requires the aiohttp package",
                 hint=extra_hint("http"),
             )

@@ -120,9 +120,9 @@ def mark_as_temporary(home: Path) -> None:
     (home / _TEMPORARY_MARKER).touch(0o600)
 
 
-def is_temporary_home() -> bool:
-    """Return True if the current home directory belongs to a demo or a test."""
-    return (home_directory() / _TEMPORARY_MARKER).exists()
+def is_temporary_home(home: Path | None = None) -> bool:
+    """Return True if a home directory, by default the current one, belongs to a demo or a test."""
+    return ((home or home_directory()) / _TEMPORARY_MARKER).exists()
 
 
 def check_selection(cluster: object, home: object) -> Path | None:

@@ -87,6 +87,10 @@ class FakeCluster:
     def has_last_copies(self, *nodes: str) -> bool:
         return not self.last_copies.isdisjoint(nodes)
 
+    def wipe(self, node: str, *, wait: bool, force: bool) -> Any:
+        assert force == self.has_last_copies(node)
+        return self._do("wipe", node, wait=wait)
+
     def members(self) -> FakeCluster:
         return self
 

@@ -39,6 +39,7 @@ WaitTimeoutError        timeout         124
 ContradictionError      contradiction   2
 TakenBackError          taken_back      1
 NameTakenError          name_taken      2
+LastCopyError           contradiction   2
 AlreadyRunningError     already_running 2
 WrongEngineError        wrong_engine    2
 ConflictError           conflict        6

@@ -11,6 +11,7 @@ from kvctl.cli.render.explain import explain_hints
 from kvctl.cli.render.hint_queues import by_reason, show_hints
 from kvctl.cluster.hint_states import HintState
 from kvctl.engine.capabilities import Capability
+from kvctl.errors import ExitCode
 from kvctl.schemas.replication import HintFilesDocument, HintsDocument
 from kvctl.text.plural import pluralize
 
@@ -26,12 +27,13 @@ def hints(
     ] = None,
     *,
     explain: Explain = False,
-) -> None:
+) -> ExitCode:
     """Show the hints stored for unreachable nodes.
 
     In each row, the HOLDER node stores writes that the TARGET node missed, with one hint per key.
     If you pause delivery with `hold`, it stays paused until you use `release` or the holder
-    restarts. To see the hinted keys, run `kvctl inspect --node HOLDER`.
+    restarts. `hold` and `release` exit with code 1 if a running node does not respond. To see the
+    hinted keys, run `kvctl inspect --node HOLDER`.
 
     STATE is `delivering`, or what blocks the queue: `held`, `target down` (it is not responding),
     `unreachable` (from the holder), `target full` or `holder full` (a full disk), `target busy` or
@@ -49,6 +51,12 @@ def hints(
         document = run.engine.hold_hints(action == "hold")
     show_hints(run, document, is_query=action is None)
     if action is not None:
+        # A node without a process needs no request, because it starts with delivery on.
+        if missed := [name for name in document.silent if name in run.engine.running_pids()]:
+            run.out.warn(
+                f"skipped {', '.join(missed)}: no response", hint="run `kvctl status` to see why"
+            )
+            return ExitCode.NO
         paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
         run.out.note_if_table(paused_note if action == "hold" else "resumed hint delivery")
     elif isinstance(document, HintsDocument) and not explain:
@@ -71,3 +79,4 @@ def hints(
         run.out.warn(
             f"no response from {', '.join(document.silent)}; any hints stored there are not listed"
         )
+    return ExitCode.DONE

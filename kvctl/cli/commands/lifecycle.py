@@ -17,7 +17,7 @@ from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import ClusterNotFoundError, ExitCode
+from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
 from kvctl.paths import cluster_directory
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
@@ -157,16 +157,14 @@ def wipe(
     *,
     everyone: All = False,
     no_wait: NoWait = False,
-    force: Annotated[
-        bool, "Wipe a node without asking, even if it holds the last replica of some data."
-    ] = False,
+    force: Annotated[bool, "Wipe a node even if it may hold the last copy of some data."] = False,
 ) -> ExitCode:
     """Erase all data on the selected nodes and restart them.
 
     Simulates replacing a failed disk: the node keeps its name and its position in the ring.
     Acknowledged writes can be lost if you wipe a write quorum, at once or in turn, before the other
     replicas have caught up. If this may erase the last copy of some data, kvctl asks first on a
-    terminal, and otherwise prints a warning. On Cassandra, it then requires --force.
+    terminal, and otherwise requires --force.
 
     Examples:
       kvctl wipe n3
@@ -174,13 +172,14 @@ def wipe(
     check_selection(nodes, everyone)
     with report_nodes_on_interrupt(run):
         engine = _engine_for_selection(run, nodes, everyone)
-        if not force and engine.has_last_copies(*nodes):
-            consequence = "this may erase the last copy of some data"
+        try:
+            affected = engine.wipe(*nodes, wait=not no_wait, force=force)
+        except LastCopyError as error:
             if not can_confirm(run):
-                run.out.warn(consequence)
-            elif not confirm(run, consequence):
+                raise
+            if not confirm(run, error.message):
                 return ExitCode.NO
-        affected = engine.wipe(*nodes, wait=not no_wait, force=force)
+            affected = engine.wipe(*nodes, wait=not no_wait, force=True)
     _show(run, "wiped", affected)
     if affected:
         run.out.note_if_table(

@@ -27,7 +27,7 @@ from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S
 from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.engine.protocols import Membership
 from kvctl.engine.repair_progress import INDICATOR_DELAY_S, change_progress, show_slowest
-from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
+from kvctl.errors import AlreadyRunningError, ExitCode, NameTakenError
 from kvctl.schemas.cluster import ChangesDocument, PlanDocument
 from kvctl.terminal.output import Document, OutputFormat, Table
 from kvctl.terminal.progress import delayed_progress
@@ -195,8 +195,8 @@ def rm(
 
     The cluster keeps serving requests. After Ctrl-C, a change that has started continues in the
     background. If --lost would discard the last replica of any data, kvctl asks for confirmation
-    on a terminal, unless you pass --commit. Data loss warnings assume that every write used the
-    cluster's write quorum, so a write made with a smaller -w can be lost without a warning.
+    on a terminal. In a script, and with --plan or --commit, it requires --force. This check assumes
+    that every write used the cluster's write quorum, so a write with a smaller -w can be lost.
 
     Examples:
       kvctl node rm n4              stream its data to other nodes, then remove it
@@ -217,7 +217,7 @@ def replace(
     """Replace a node with a new one that has the same capacity and zone.
 
     The cluster keeps serving requests. After Ctrl-C, a change that has started continues in the
-    background.
+    background. --lost has the same guards against data loss as in `kvctl node rm`.
 
     Examples:
       kvctl node replace n2           move the data on n2 to a new node
@@ -275,6 +275,8 @@ def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOpti
         planned = members.plan(change)
         _show_plan(run, planned, members.config.quorum, cost, run.out.result)
         _note_capacity_limits(run, members.config, change)
+        if cost is not None and not change.by_force:
+            cost.reject_loss()
         if not run.out.is_json:
             run.out.note(f"plan version: {planned.version}")
             run.out.note(
@@ -294,18 +296,13 @@ def _confirm_data_loss(
 ) -> bool:
     """Return True if the change may proceed even though it loses data.
 
-    On a terminal, ask the user to confirm. When there is no prompt, the change proceeds only if
-    `--force` was given, or if it adds a replacement node and the estimate has no `details`.
-    Otherwise this raises `ContradictionError`.
+    On a terminal, ask the user to confirm. Without a prompt, raise `LastCopyError` unless `--force`
+    was given.
     """
     if options.commit is None and can_confirm(run):
         return confirm(run, "the cluster will lose the keys in these token ranges")
-    if not change.by_force and (cost.details or not change.joining):
-        raise ContradictionError(
-            "this change would discard the last replica of some keys",
-            hint="if any of these nodes still has its disk, start that node; otherwise add "
-            "--force to accept the data loss",
-        )
+    if not change.by_force:
+        cost.reject_loss()
     return True
 
 

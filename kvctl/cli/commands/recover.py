@@ -141,7 +141,6 @@ class _Report:
         """A comparison of the totals of each counter that has a conflict."""
         self._unread_count = 0
         """The number of restored keys that could not be read back to check for siblings."""
-        self._restores_value = False
 
     def add(self, results: Sequence[Result]) -> None:
         """Count one key once per outcome, and as up to date only if it has no other outcome."""
@@ -157,8 +156,6 @@ class _Report:
         self.counts[outcome] += 1
         if outcome is None and result.current is not None and result.current.deleted:
             self.absent_count += 1
-        if outcome in ("restored", "missing") and result.saved.has_value:
-            self._restores_value = True
         if result.has_new_sibling:
             self.new_siblings.append(key)
         elif result.has_new_sibling is None:
@@ -195,8 +192,6 @@ class _Report:
         if self._unread_count:
             keys = pluralize(self._unread_count, "restored key")
             yield f"could not check {keys} for siblings", "run `kvctl conflicts` to list any"
-        if self._restores_value:
-            yield "a deleted key can return if its delete was lost too", ""
 
 
 def _with_one_hint(messages: Sequence[str], hint: str) -> Iterator[tuple[str, str]]:

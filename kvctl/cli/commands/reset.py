@@ -34,7 +34,7 @@ def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = F
     nodes = engine.config.names  # Fail here if the cluster does not exist.
     if purge:
         engine.reset(UpOptions(), None)
-        report = engine.up(UpOptions())  # Only `up` reports a gateway that cannot start.
+        report = engine.up(UpOptions())  # Only `up` returns the warnings.
     else:
         report = recover(engine, timeout_s=run.wait_timeout_s)
     for warning in report.warnings:

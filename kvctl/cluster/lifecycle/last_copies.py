@@ -21,6 +21,9 @@ from pathlib import Path
 from kvctl.cluster.lifecycle.hinted_versions import has_unreplicated_hint
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
+from kvctl.errors import LastCopyError
+from kvctl.paths.selection import is_temporary_home
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
 from kvctl_node.config.write_quorums import WriteQuorums
 from kvctl_node.protocol.admin_messages import (
@@ -38,6 +41,16 @@ from kvctl_node.storage.outdated_disks import needs_rebuild
 
 RangeHashes = set[tuple[int, str]]
 """The number and the Merkle hash of each token range in which a node has records."""
+
+
+def reject_last_copies(state: LockedState, names: Collection[str]) -> None:
+    """Raise `LastCopyError` if wiping these nodes of a persistent cluster may lose data."""
+    if not is_temporary_home(state.directory.home) and has_last_copies(state, names):
+        raise LastCopyError(
+            f"wiping {summarize_list(names)} may erase the last copy of some data",
+            hint="if other replicas exist, start them and run `kvctl wait converged`; otherwise "
+            "add --force (in Python, `force=True`) to accept the data loss",
+        )
 
 
 def has_last_copies(state: LockedState, names: Collection[str]) -> bool:

@@ -35,6 +35,7 @@ from kvctl.errors import (
     HomeError,
     LockedError,
     NewerFormatError,
+    NodeStartError,
 )
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl.processes.discovery import (
@@ -71,12 +72,7 @@ def bring_up(
             started, port_conflict = start_all(state, timeout_s=timeout_s)
         finally:  # the nodes keep running even if they were not ready in time
             expiry = scheduled_actions.schedule_expiry(state, options.ttl_s)
-        sidecar_errors = []
-        for name in missing_sidecars(state):
-            try:
-                start_sidecar(state, name)
-            except StoreError as error:
-                sidecar_errors.append(f"{SIDECAR_LABELS[name]} is not running: {error.message}")
+        sidecar_error = _start_sidecars(state)
         if state.config.members_changed:
             resume_change(LockedLocalDeployment(state))
         warn_of_blocked(state, review_without_waiting(state))
@@ -87,7 +83,7 @@ def bring_up(
         if port_conflict and not is_new:
             port_messages = (f"{port_conflict}; assigned new ports to all nodes",)
         faults = Network(directory).persisted_faults()
-        return UpReport(
+        report = UpReport(
             cluster=directory.name,
             created=is_new,
             linearizable=state.config.linearizable,
@@ -96,7 +92,6 @@ def bring_up(
             warnings=(
                 *(overlap_warnings(state.config) if is_new else ()),
                 *write_rejection_warnings(snapshots, state.config.storage).values(),
-                *sidecar_errors,
             ),
             faults=tuple(fault.id for fault in faults),
             in_force=faults,
@@ -106,6 +101,27 @@ def bring_up(
             seconds=round(time.monotonic() - started_s, 3),
             ends_in_s=None if expiry is None else expiry.due_ms / 1000 - time.time(),
         )
+    if sidecar_error is not None:
+        for announcement in report.announcements:
+            caller.notify(announcement)
+        for warning in report.warnings:
+            caller.warn(warning)
+        raise sidecar_error
+    return report
+
+
+def _start_sidecars(state: LockedState) -> NodeStartError | None:
+    """Start the enabled sidecars that are not running, and return one error for any that fail."""
+    problems, hints = [], []
+    for name in missing_sidecars(state):
+        try:
+            start_sidecar(state, name)
+        except StoreError as error:
+            problems.append(f"{SIDECAR_LABELS[name]} is not running: {error.message}")
+            hints.append(error.hint)
+    if not problems:
+        return None
+    return NodeStartError("; ".join(problems), hint="; ".join(filter(None, hints)))
 
 
 def _rebuild_notes(snapshots: Snapshots) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from kvctl.cluster.membership.blocking import block_nodes
-from kvctl.cluster.membership.deployment import LockedDeployment
+from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.forcing import force_topology, record_split
 from kvctl.cluster.membership.progress import (
     active_members,
@@ -145,7 +145,7 @@ def _proposer(
 
 
 def require_responses(
-    cluster: LockedDeployment, names: Sequence[str], responses: Responses, newest: ChangesAnswer
+    cluster: Deployment, names: Sequence[str], responses: Responses, newest: ChangesAnswer
 ) -> None:
     """Raise `ContradictionError` if a remaining node could know or decide a newer topology."""
     blocked_outsiders = cluster.removals.keys() - newest.members.keys()

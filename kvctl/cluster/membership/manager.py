@@ -15,6 +15,7 @@ from kvctl.cluster.membership.local_deployment import LocalDeployment
 from kvctl.cluster.membership.lost_nodes import declare_lost, lost_member_hint, marked_lost_message
 from kvctl.cluster.membership.overruling import (
     among_members,
+    check_overruling,
     find_overruling,
     give_up_unknown_joiners,
     overrule,
@@ -107,6 +108,7 @@ class Members:
         with self._cluster.admin() as nodes:
             if overruling := find_overruling(self._cluster, nodes, wanted):
                 plan = overruling.plan(self._cluster, nodes)
+                check_overruling(self._cluster, overruling, wanted)
             else:
                 await_new_disks(self._cluster, nodes)
                 plan = plan_change(self._cluster, nodes, wanted.request())
@@ -185,8 +187,8 @@ class Members:
     def execute(self, wanted: MembershipChange, *, timeout_s: float) -> None:
         """Begin a change, and wait until it is complete.
 
-        `timeout_s` limits only the wait for the change to begin. Issues a warning if force-removed
-        nodes are still running or may hold the last copy of some data.
+        `timeout_s` limits only the wait for the change to begin. Raises `ContradictionError` if
+        some data would lose its last replica, unless the change is forced.
         """
         execute_change(self, wanted, timeout_s=timeout_s, stacklevel=3)
 

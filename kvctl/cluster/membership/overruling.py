@@ -44,6 +44,11 @@ class Overruling(NamedTuple):
     """The change, in terms of the members of that topology."""
 
     @property
+    def removed(self) -> tuple[str, ...]:
+        """The nodes to mark as lost."""
+        return tuple(dict.fromkeys(self.losers + self.change.leaving))
+
+    @property
     def warning(self) -> str:
         """What the overruling means for the data."""
         return (
@@ -113,9 +118,20 @@ def overrule(
             plan = found.plan(cluster, nodes)  # validate before changing anything
             if version is not None:
                 check_version(version, wanted, plan)
+    check_overruling(cluster, found, wanted)
+    try:
+        declare_lost(
+            cluster, found.removed, by_force=True, timeout_s=timeout_s, released=found.released
+        )
+    finally:
+        cluster.save_overruled_disks(found.losers)
+    return True
+
+
+def check_overruling(cluster: Deployment, found: Overruling, wanted: MembershipChange) -> None:
+    """Raise `ContradictionError` if an overruling is not safe, or lacks `by_force`."""
     require_responses(cluster, found.losers, found.side, found.topology)
-    names = tuple(dict.fromkeys(found.losers + found.change.leaving))
-    _require_voter(found, names)
+    _require_voter(found)
     if not wanted.by_force:
         raise ContradictionError(
             f"removing {', '.join(wanted.lost)} would overrule the force-removal of "
@@ -123,11 +139,6 @@ def overrule(
             hint="run `kvctl up` to start the other members; if they are gone for good, add "
             "--force (in Python, `force=True`)",
         )
-    try:
-        declare_lost(cluster, names, by_force=True, timeout_s=timeout_s, released=found.released)
-    finally:
-        cluster.save_overruled_disks(found.losers)
-    return True
 
 
 def reject_overruling(cluster: LockedDeployment, wanted: MembershipChange) -> None:
@@ -166,10 +177,10 @@ def give_up_unknown_joiners(
     cluster.update_nodes(names, proposed_epoch=0)
 
 
-def _require_voter(found: Overruling, names: tuple[str, ...]) -> None:
+def _require_voter(found: Overruling) -> None:
     """Raise `ContradictionError` if no voter would remain, because the nodes would reject that."""
     readmitted = new_disks(found.side, found.topology).keys() & found.topology.lost
-    if not readmitted and set(voters(found.topology)) <= set(names):
+    if not readmitted and set(voters(found.topology)) <= set(found.removed):
         raise ContradictionError(
             f"cannot overrule the force-removal of {', '.join(found.released)}: no node that has "
             "finished joining the cluster would remain",

@@ -192,25 +192,25 @@ def wipe(node: str) -> Action:
         quit_hint=f"run `kvctl start {node}` to finish it",
     )
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: Engine, *, force: bool) -> ActionResult:
         if not nodes_report_progress(engine):
             return wiped._replace(message=f"wiping {node}", task=task)
-        engine.wipe(node, wait=False)
+        engine.wipe(node, wait=False, force=force)
         return wiped
 
-    unchecked = Action(
-        command_arguments("wipe", [node]), perform, frozenset({node}), confirmation_text=node
-    )
+    def action(then: Callable[[Engine], ActionResult], preview: str, *options: str) -> Action:
+        words = command_arguments("wipe", [node], options)
+        return Action(words, then, frozenset({node}), preview=(preview,), confirmation_text=node)
 
     def check(engine: Engine) -> ActionResult:
         if not engine.has_last_copies(node):
-            return perform(engine)
+            return perform(engine, force=False)
         warning = f"Wiping {node} may erase the last copy of some data, which cannot be rebuilt."
-        follow_up = unchecked._replace(preview=(warning,))
+        follow_up = action(partial(perform, force=True), warning, "--force")
         return ActionResult(f"{node} has not been wiped yet", follow_up=follow_up)
 
     preview = f"All data on {node} will be deleted. Only what other replicas have is rebuilt."
-    return unchecked._replace(perform=check, preview=(preview,))
+    return action(check, preview)
 
 
 def _describe_plan(plan: PlanAnswer) -> tuple[str, ...]:

@@ -187,7 +187,7 @@ def _corrupt_disk(
         status = cluster.status(timeout_s=STATUS_TIMEOUT_S).node(node)
         if not status.pid and (guard is None or guard.allows("wipe", fault)):
             # The node cannot start from the corrupt disk, so replace the disk.
-            cluster.wipe(node)
+            cluster.wipe(node, force=True)
             cluster.start(node, wait=False)
         if not status.pid or status.snapshot is not None:
             break

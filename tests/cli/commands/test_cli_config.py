@@ -236,9 +236,10 @@ def test_check_names_every_field_that_ties_an_exported_file_to_its_cluster(kvctl
     foreign = json.dumps(exported | {"cluster_id": "f" * 32, "made_at": "1:2:/there"}).encode()
     checked = kvctl("config", "check", "-", stdin=foreign)
     started = kvctl("-c", "other", "up", "--config", "-", stdin=foreign)
-    assert (checked.code, started.code) == (0, 2)
+    assert (checked.code, started.code) == (1, 2)
     assert checked.stderr.endswith(started.stderr.removeprefix("error: "))
     assert all(field in checked.stderr for field in ("name", "cluster_id", "made_at"))
+    assert kvctl("config", "check", "-", stdin=json.dumps(exported).encode()).code == 0
 
 
 @pytest.mark.parametrize(

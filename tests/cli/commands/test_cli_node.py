@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kvctl import Cluster, ContradictionError
 from kvctl.cluster.membership.manager import Members
 from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl_node.protocol.admin_messages import ChangesAnswer, PlanAnswer, ShareChange
@@ -79,7 +80,7 @@ def begun(monkeypatch: pytest.MonkeyPatch) -> list[str | None]:
     """
     versions: list[str | None] = []
 
-    def begin(_: Members, __: object, *, version: str | None, timeout_s: float) -> PlanAnswer:
+    def begin(_: Members, __: object, *, version: str | None = None, **___: float) -> PlanAnswer:
         versions.append(version)
         return PLAN
 
@@ -113,14 +114,29 @@ def test_plan_reports_data_loss_and_the_reduced_replication_factor(
     assert begun == []
 
 
+@pytest.mark.parametrize(
+    "change", [FORCE_REMOVE, ("node", "replace", "n1", "--lost")], ids=" ".join
+)
 def test_non_interactive_data_loss_requires_force_and_warns(
-    begun: list[str | None], kvctl: Command
+    change: tuple[str, ...], begun: list[str | None], kvctl: Command
 ) -> None:
-    assert kvctl(*FORCE_REMOVE, stdin=b"").code == 2
+    assert kvctl(*change, stdin=b"").code == kvctl(*change, "--plan").code == 2
+    assert kvctl(*change, "--plan", "--force").code == 0
     assert begun == []
-    forced = kvctl(*FORCE_REMOVE, "--force", stdin=b"")
+    forced = kvctl(*change, "--force", stdin=b"")
     assert (forced.code, begun) == (0, [None])
     assert "warning: 4 of 16 token ranges" in forced.stderr
+
+
+def test_data_loss_in_python_requires_force(begun: list[str | None]) -> None:
+    cluster = Cluster(name="shop")
+    for change in (cluster.remove_node, cluster.replace_node):
+        with pytest.raises(ContradictionError, match="last replica"):
+            change("n1", lost=True)
+    assert begun == []
+    with pytest.warns(UserWarning, match="4 of 16 token ranges"):
+        cluster.replace_node("n1", lost=True, force=True)
+    assert begun == [None]
 
 
 def test_prompt_does_not_call_a_recoverable_loss_permanent(

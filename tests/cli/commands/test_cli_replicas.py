@@ -83,3 +83,18 @@ def test_a_storage_command_exits_with_code_1_if_it_skips_a_node(
     monkeypatch.setattr(BuiltinEngine, command, lambda *_, **__: skipped)
     outcome = kvctl(command)
     assert outcome.code == 1 and "n3" in outcome.stderr
+
+
+@pytest.mark.parametrize("action", ["hold", "release"])
+@pytest.mark.parametrize(("pids", "code"), [({}, 0), ({"n3": 7}, 1)], ids=["stopped", "hung"])
+def test_hint_control_fails_if_it_misses_a_running_node(
+    action: str,
+    pids: dict[str, int],
+    code: int,
+    kvctl: Command,
+    simulated: SimulatedStore,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    simulated.stop("n3")
+    monkeypatch.setattr("kvctl.cluster.engine.BuiltinEngine.running_pids", lambda _: pids)
+    assert kvctl("hints", action).code == code

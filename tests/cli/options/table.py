@@ -296,12 +296,11 @@ def _process_rows() -> Iterator[Row]:
             yield row(f"{name} n2", "--for 9s", called(call, for_s=9))
     yield row("stop n2", "--timeout 7s", called("engine.stop", grace_s=7))
     yield row("restart --all", "--rolling", called("engine.restart", rolling=True))
-    yield row("wipe n1", "", called("engine.wipe", force=False), called("engine.has_last_copies"))
+    yield row("wipe n1", "", called("engine.wipe", force=False))
     yield row(
         "wipe n2",
         "--force",
         called("engine.wipe", force=True),
-        not_called("engine.has_last_copies"),
     )
     for name in ("flush", "compact", "salvage"):
         yield row(

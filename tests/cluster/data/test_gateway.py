@@ -20,6 +20,7 @@ from kvctl.cluster.lifecycle.sidecars import find_gateway
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings
+from kvctl.processes.discovery import kill_processes
 from kvctl_node.errors import ConfigError
 from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.support.ports import free_ports
@@ -138,6 +139,19 @@ def test_port_in_use_is_reported_and_the_gateway_keeps_its_old_port(
         taken = listener.getsockname()[1]
         with pytest.raises(PortTakenError, match=str(taken)):
             two_nodes.set_gateway(GatewaySettings(port=taken))
+    assert redis.Redis(port=port, password=PASSWORD).ping()
+
+
+def test_up_fails_if_an_enabled_gateway_cannot_start(two_nodes: Cluster, port: int) -> None:
+    [process] = find_gateway(two_nodes.directory.path)
+    kill_processes([process])
+    with (
+        socket.create_server(("127.0.0.1", port)),
+        pytest.raises(NodeStartError, match="gateway is not running"),
+    ):
+        two_nodes.up()
+    assert len(two_nodes.running_pids()) == 2
+    two_nodes.up()
     assert redis.Redis(port=port, password=PASSWORD).ping()
 
 

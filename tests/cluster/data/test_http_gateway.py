@@ -27,7 +27,7 @@ from kvctl.cluster.home import Home
 from kvctl.errors import NodeStartError
 from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.support.ports import free_ports
 from tests.support.waiting import wait_until
@@ -141,7 +141,7 @@ def test_invalid_settings_leave_the_gateway_running(
     with pytest.raises(ConfigError, match="HTTP header"):
         two_nodes.set_http_gateway(HttpGatewaySettings(port=port, token_file=f"{tmp_path}/token"))
     monkeypatch.setattr("kvctl.gateway.gateway_types.find_spec", lambda _: None)
-    with pytest.raises(NodeStartError, match="aiohttp") as raised:
+    with pytest.raises(InvalidRequestError, match="aiohttp") as raised:
         two_nodes.set_http_gateway(HttpGatewaySettings(port=port))
     assert "pip install" in raised.value.hint
     assert call(port, "GET", "/health").json()["status"] == "ok"

@@ -1,4 +1,4 @@
-"""Tests for the warning that `wipe` may erase the last copy of some data."""
+"""Tests for the guard that keeps `wipe` from erasing the last copy of some data."""
 
 from __future__ import annotations
 
@@ -8,36 +8,63 @@ import pytest
 
 import kvctl
 from kvctl.errors import ExitCode
+from kvctl.paths.selection import mark_as_temporary
 from tests.cli.cli_run import Command
 
 
+def make_persistent(cluster: kvctl.Cluster) -> None:
+    """Make a temporary cluster look like a user's own, whose data `wipe` guards."""
+    (cluster.home / "temporary").unlink()
+
+
 def commands(cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Callable[..., bool]:
-    """Return a function that runs command lines, and reports whether any of them warned."""
+    """Return a function that runs command lines, and reports whether any of them needed --force."""
+    make_persistent(cluster)
     monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
     monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
     run = Command(monkeypatch)
 
-    def warns(*lines: str) -> bool:
-        results = [run(*line.split()) for line in lines]
-        assert [result.code for result in results] == [ExitCode.DONE] * len(lines)
-        return any("last copy" in result.stderr for result in results)
+    def run_line(line: str) -> bool:
+        result = run(*line.split())
+        if is_refused := "last copy" in result.stderr:
+            assert result.code == ExitCode.USAGE
+            result = run(*line.split(), "--force")
+        assert result.code == ExitCode.DONE
+        return is_refused
 
-    return warns
+    return lambda *lines: sum(map(run_line, lines)) > 0
+
+
+def test_wiping_the_last_copy_needs_force_unless_the_cluster_is_temporary(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    run = Command(monkeypatch)
+    with kvctl.Cluster(nodes=3) as cluster:
+        with pytest.raises(kvctl.InvalidRequestError, match="no nodes"):
+            cluster.wipe()
+        assert not commands(cluster, monkeypatch)("stop n3", "put k v", "stop --all")
+        assert run("wipe", "n1", "n2").code == ExitCode.USAGE
+        with pytest.raises(kvctl.ContradictionError, match="last copy"):
+            cluster.wipe("n1", "n2")
+        cluster.start("n1", "n2")
+        assert run("get", "k").text == "v"
+        mark_as_temporary(cluster.home)
+        assert run("wipe", "n1", "n2", "--no-wait").code == ExitCode.DONE
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("is_converged", [False, True])
-def test_wiping_stopped_nodes_in_turn_warns_only_of_the_last_copy(
+def test_wiping_stopped_nodes_in_turn_needs_force_only_for_the_last_copy(
     is_converged: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with kvctl.Cluster(nodes=3) as cluster:
-        warns = commands(cluster, monkeypatch)
-        assert not warns("put flushed v -w all", "flush", "put logged v -w all")
+        needs_force = commands(cluster, monkeypatch)
+        assert not needs_force("put flushed v -w all", "flush", "put logged v -w all")
         if not is_converged:
-            assert not warns("stop n3", "put k v")
-        assert not warns("stop --all", "wipe n1")
-        assert warns("wipe n2") is not is_converged
-        assert warns("wipe n3")
+            assert not needs_force("stop n3", "put k v")
+        assert not needs_force("stop --all", "wipe n1")
+        assert needs_force("wipe n2") is not is_converged
+        assert needs_force("wipe n3")
 
 
 @pytest.mark.long
@@ -46,21 +73,21 @@ def test_a_node_that_stopped_during_its_rebuild_is_not_intact(
     command: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with kvctl.Cluster(nodes=3) as cluster:
-        warns = commands(cluster, monkeypatch)
-        assert not warns("stop n3", "put k v", "stop n2", "wipe n1", f"{command} n1")
-        assert warns("wipe n2 --no-wait")
+        needs_force = commands(cluster, monkeypatch)
+        assert not needs_force("stop n3", "put k v", "stop n2", "wipe n1", f"{command} n1")
+        assert needs_force("wipe n2 --no-wait")
 
 
 @pytest.mark.long
-def test_wiping_a_local_write_quorum_warns_only_of_unreplicated_writes(
+def test_wiping_a_local_write_quorum_needs_force_only_for_unreplicated_writes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with kvctl.Cluster(dc={"a": 2, "b": 1}, level="local") as cluster:
-        warns = commands(cluster, monkeypatch)
-        assert not warns("put k v -w all", "wait converged", "wipe n3", "wait converged")
-        assert not warns("stop n3", "wipe n3", "start n3", "wait converged")
-        assert not warns("partition n1,n2 n3", "put k new --via n3")
-        assert warns("wipe n3 --no-wait")
+        needs_force = commands(cluster, monkeypatch)
+        assert not needs_force("put k v -w all", "wait converged", "wipe n3", "wait converged")
+        assert not needs_force("stop n3", "wipe n3", "start n3", "wait converged")
+        assert not needs_force("partition n1,n2 n3", "put k new --via n3")
+        assert needs_force("wipe n3 --no-wait")
 
 
 @pytest.mark.sample("corrupt", ci="all")
@@ -69,31 +96,33 @@ def test_a_stopped_peer_with_a_corrupt_sstable_is_not_intact(
     peer: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with kvctl.Cluster(nodes=3) as cluster:
-        warns = commands(cluster, monkeypatch)
+        needs_force = commands(cluster, monkeypatch)
         if peer == "corrupt but replicated":
-            assert not warns("put k precious -w all", "flush", "stop --all")
+            assert not needs_force("put k precious -w all", "flush", "stop --all")
         else:
-            assert not warns("stop n3", "put k precious", "flush n1 n2", "stop --all")
+            assert not needs_force("stop n3", "put k precious", "flush n1 n2", "stop --all")
         if peer != "intact":
             [table] = (cluster.directory.node("n2") / "sstables").iterdir()
             table.write_bytes(table.read_bytes().replace(b"precious", b"Precious"))
-        assert warns("wipe n1") is (peer == "corrupt")
+        assert needs_force("wipe n1") is (peer == "corrupt")
 
 
 @pytest.mark.sample("dead", ci=("up",))
 @pytest.mark.parametrize("holder", ["dead", "up", "paused"])
-def test_a_hinted_version_warns_only_while_no_other_node_has_it(
+def test_a_hinted_version_needs_force_only_while_no_other_node_has_it(
     holder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with kvctl.Cluster(nodes=3) as cluster:
-        warns = commands(cluster, monkeypatch)
-        assert not warns("put order new -w all", "kill n3", "put other v --via n1")
-        assert not warns("wipe n1 --no-wait", "start n3", "wait converged")  # n2 had the version.
-        assert not warns("kill n3")
-        assert not warns("kill n2", "put order paid -w 1")
+        needs_force = commands(cluster, monkeypatch)
+        assert not needs_force("put order new -w all", "kill n3", "put other v --via n1")
+        assert not needs_force(
+            "wipe n1 --no-wait", "start n3", "wait converged"
+        )  # n2 had the version.
+        assert not needs_force("kill n3")
+        assert not needs_force("kill n2", "put order paid -w 1")
         if holder == "up":
-            assert not warns("isolate n1")
+            assert not needs_force("isolate n1")
         else:
-            assert not warns("kill n1" if holder == "dead" else "pause n1")
-        assert not warns("start n2 n3 --no-wait")
-        assert warns("wipe n1 --no-wait")
+            assert not needs_force("kill n1" if holder == "dead" else "pause n1")
+        assert not needs_force("start n2 n3 --no-wait")
+        assert needs_force("wipe n1 --no-wait")

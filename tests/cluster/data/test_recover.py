@@ -259,9 +259,9 @@ def test_a_later_loss_is_recovered_from_an_earlier_entry(sh: Shell) -> None:
 @pytest.mark.parametrize(
     "erase",
     [
-        pytest.param("wipe --all", id="wipe"),
+        pytest.param("wipe --all --force", id="wipe"),
         pytest.param("stop n1 n2; node rm n1 n2 --lost --force", id="remove"),
-        pytest.param("stop n1; wipe n2; node rm n1 --lost --force", id="wipe-then-remove"),
+        pytest.param("stop n1; wipe n2 --force; node rm n1 --lost --force", id="wipe-then-remove"),
     ],
 )
 def test_erasing_last_copies_is_not_mistaken_for_a_delete(
@@ -290,7 +290,7 @@ def check_an_entry_and_wipe(sh: Shell, writes: str) -> Path:
     """Return an entry that was found redundant, and has held the only copies since a wipe."""
     sh(f"up -n 3 --linearizable lock; {writes}; wait converged; flush")
     sh.lose_databases("n1")
-    sh("doctor --fix; wipe --all; wait converged")
+    sh("doctor --fix; wipe --all --force; wait converged")
     [entry] = LostFound(sh.cluster).entries()
     return entry.path
 

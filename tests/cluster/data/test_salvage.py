@@ -21,6 +21,7 @@ from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.lost_found import LostFound
 from tests.cli.cli_run import Command
+from tests.cluster.data.test_last_copies import make_persistent
 from tests.old_formats.stores import unpack
 
 
@@ -90,10 +91,10 @@ def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
     expected = {"lost": "old", "lock": "old", "rewritten": "new"}
     assert {line["key"]: line["value"] for line in run("dump").lines} == expected
 
+    make_persistent(cluster)
     assert run("wipe", "n1", terminal=True, typed=b"no\n").code == ExitCode.NO
     assert run("get", "lost").text == "old"
-    scripted = run("wipe", "n1")
-    assert (scripted.code, "last copy" in scripted.stderr) == (ExitCode.DONE, True)
+    assert run("wipe", "n1", terminal=True, typed=b"yes\n").code == ExitCode.DONE
     assert run("get", "lost").code == ExitCode.NO
 
 
@@ -168,8 +169,9 @@ def test_wipe_asks_first_while_a_responding_replica_has_missed_writes(
     with kvctl.Cluster(nodes=3) as cluster:
         monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
         monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        make_persistent(cluster)
         run("put", "k", "old", "-w", "all")
-        assert "last copy" not in run("wipe", "n1", "n2").stderr
+        assert run("wipe", "n1", "n2").code == ExitCode.DONE
         cluster.wait("converged")
         run("hints", "hold")
         cluster.stop("n3")
@@ -185,6 +187,7 @@ def test_wipe_asks_first_while_a_missed_write_has_no_hint(monkeypatch: pytest.Mo
     with kvctl.Cluster(nodes=3) as cluster:
         monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
         monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        make_persistent(cluster)
         run("partition", "n1,n2", "n3")
         assert run("put", "k", "new", "--via", "n1").code == ExitCode.DONE
         assert run("wipe", "n1", "n2", terminal=True, typed=b"no\n").code == ExitCode.NO

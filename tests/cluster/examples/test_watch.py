@@ -122,7 +122,7 @@ def test_a_running_watch_warns_about_a_put_that_has_expired(
 
 def test_a_wipe_causes_a_warning(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     start = current_position(cluster)
-    cluster.wipe()
+    cluster.wipe(*cluster.nodes)
     cluster.wait("ready")
     warnings = Command(monkeypatch)("watch", "--after", start, "--for", "1ms").stderr
     assert "n1 was wiped" in warnings and "n2 was wiped" in warnings

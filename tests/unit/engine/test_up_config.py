@@ -187,5 +187,6 @@ def test_named_quorums_are_stored_as_numbers(options: UpOptions, n: int) -> None
 
 def test_replicas_option_is_not_silently_ignored_with_a_file() -> None:
     file, _ = new_config("a", UpOptions(dc={"a": 3, "b": 3}))
-    _, [message] = new_config("a", UpOptions(config=file, replicas=2))
-    assert "--replicas is ignored" in message
+    with pytest.raises(ContradictionError, match="--replicas 2"):
+        new_config("a", UpOptions(config=file, replicas=2))
+    assert new_config("a", UpOptions(config=file, replicas=3))[0].replicas == file.replicas

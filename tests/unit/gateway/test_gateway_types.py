@@ -2,13 +2,12 @@
 
 import pytest
 
-from kvctl.errors import NodeStartError
 from kvctl.gateway import gateway_types
 from kvctl.gateway.gateway_types import HTTP, REDIS
 from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, InvalidRequestError
 
 
 @pytest.mark.parametrize(
@@ -53,7 +52,7 @@ def test_a_missing_file_of_the_user_is_not_replaced_by_a_generated_password(tmp_
     assert "--reset-auth" in raised.value.hint
 
 
-@pytest.mark.parametrize(("lupa", "error"), [(None, NodeStartError), ("found", ConfigError)])
+@pytest.mark.parametrize(("lupa", "error"), [(None, InvalidRequestError), ("found", ConfigError)])
 def test_scripts_require_lupa_and_a_password(monkeypatch, lupa, error):
     monkeypatch.setattr(gateway_types, "find_spec", lambda _: lupa)
     with pytest.raises(error, match="Lua scripts require"):
@@ -68,7 +67,7 @@ def test_a_missing_package_comes_with_the_command_that_installs_it(
     monkeypatch, kind, settings, package
 ):
     monkeypatch.setattr(gateway_types, "find_spec", lambda _: None)
-    with pytest.raises(NodeStartError, match=package) as raised:
+    with pytest.raises(InvalidRequestError, match=package) as raised:
         kind.check(settings)
     assert f"'{package}>=" in raised.value.hint
 

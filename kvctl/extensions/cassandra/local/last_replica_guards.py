@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from kvctl.engine.loss_estimate import DataLossEstimate
-from kvctl.errors import ContradictionError
+from kvctl.errors import LastCopyError
 from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
 from kvctl.extensions.cassandra.local.processes import node_processes
 from kvctl.extensions.cassandra.local.replication import Keyspace, range_replicas, user_keyspaces
 from kvctl.extensions.cassandra.local.tokens import ANY_DC, Replication, in_dc
+from kvctl.paths.selection import is_temporary_home
 from kvctl.text.node_names import sort_names
 from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec
@@ -55,16 +56,23 @@ def estimate_loss(cluster: LocalCluster, names: Collection[str]) -> DataLossEsti
 
 
 def check_wipe(cluster: LocalCluster, names: Sequence[str], empty: Collection[str]) -> None:
-    """Raise `ContradictionError` if wiping nodes would discard the last replica of any data.
+    """Raise `LastCopyError` if wiping nodes would discard the last replica of any data.
 
     `empty` holds the nodes that were wiped earlier and have not been rebuilt.
     """
+    if set(names) == set(cluster.config.names):
+        if is_temporary_home(cluster.directory.home):
+            return
+        raise LastCopyError(
+            "wiping all nodes would erase all data",
+            hint="add --force (in Python, `force=True`) to accept the data loss",
+        )
     loss = estimate_loss(cluster, {*names, *empty})
     if loss.partitions:
         remedy = "raise the replication factor if necessary and run `kvctl repair`"
         if others := sort_names(set(empty) - set(names)):
             remedy = f"run `kvctl start {' '.join(others)}` to finish the earlier rebuild"
-        raise ContradictionError(
+        raise LastCopyError(
             f"wiping {', '.join(names)} would lose data: {'; '.join(loss.details)}",
             hint=f"{remedy}, or run `kvctl wipe {' '.join(names)} --force` to accept the data loss",
         )

@@ -106,14 +106,21 @@ class CassandraMembers:
         return ChangesDocument(epoch=state.epoch, phase="pending", blocked_by=tuple(steps))
 
     def plan(self, wanted: MembershipChange) -> PlanAnswer:
-        """Return what a change would move. The sizes cover only the `kvctl` keyspace."""
+        """Return what a change would move, or raise the error that would keep it from starting.
+
+        The sizes cover only the `kvctl` keyspace.
+        """
         cluster = LocalCluster(self._directory, self._caller)
+        if cluster.state.change is not None and cluster.state.change.error is None:
+            raise ContradictionError("a membership change is in progress", hint=_FOLLOW_HINT)
         keyspaces = user_keyspaces(cluster)
         replications = {keyspace.name: keyspace.replication for keyspace in keyspaces}
         replication = replications.get(KEYSPACE, {})
         before, after = cluster.config, _config_after(cluster.config, wanted, replication)
         if not wanted.gives_up:
             check_decommission(keyspaces, [*map(before.node, wanted.leaving)], after.nodes)
+        require_running(cluster, *(name for name in before.names if name not in wanted.lost))
+        check_memory(len(wanted.joining), cluster.state.settings)
         tokens = _tokens_with(cluster, wanted)
         ends = [token for node_tokens in tokens.values() for token in node_tokens]
         pairs = zip(
@@ -147,8 +154,6 @@ class CassandraMembers:
         """Record the change, and start the process that carries it out."""
         with lock_cluster(self._directory, self._caller) as cluster:
             state, config = cluster.state, cluster.config
-            if state.change is not None and state.change.error is None:
-                raise ContradictionError("a membership change is in progress", hint=_FOLLOW_HINT)
             joining = [spec.name for spec in wanted.joining]
             if taken := set(joining) & set(config.names):
                 raise NameTakenError(f"node {min(taken)!r} already exists")
@@ -158,8 +163,6 @@ class CassandraMembers:
                     f"plan {version!r} does not match this change or the current topology",
                     hint="run the command with --plan again",
                 )
-            require_running(cluster, *(name for name in config.names if name not in wanted.lost))
-            check_memory(len(joining), state.settings)
             tokens = _tokens_with(cluster, wanted)
             for name in joining:
                 state.nodes[name] = NodeState(tokens=tuple(tokens[name]), join=JoinMode.BOOTSTRAP)

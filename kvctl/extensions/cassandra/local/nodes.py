@@ -108,8 +108,8 @@ def wipe_nodes(
 
     A wiped node streams its data back before it serves. Cassandra cannot do that for several nodes
     at a time, and they would serve reads without their data, so that raises `UnsupportedError`
-    unless all nodes are wiped. Raises `ContradictionError` if the last replica of any data would be
-    lost, unless `force` is set or all nodes are named.
+    unless all nodes are wiped. Raises `LastCopyError` if the last replica of any data would be
+    lost, unless `force` is set.
     """
     state, everyone = cluster.state, cluster.config.names
     settle_joins(cluster)
@@ -123,7 +123,7 @@ def wipe_nodes(
     restart = [name for name in names if not state.nodes[name].stopped]
     if restart and not is_total:  # the other replicas are the source of the data
         require_running(cluster, *(name for name in everyone if name not in wiped))
-    if not force and set(names) != set(everyone):
+    if not force:
         check_wipe(cluster, names, wiped)
     kill_nodes(cluster, names)
     for name in wiped:

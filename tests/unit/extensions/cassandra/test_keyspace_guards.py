@@ -284,9 +284,11 @@ def test_a_node_that_awaits_its_rebuild_is_not_a_replica(create):
     assert servers.has_data("n2")
 
 
-@pytest.mark.parametrize("arguments", [("n2", "--force"), ("--all",)])
+@pytest.mark.parametrize("arguments", [("n2", "--force"), ("--all", "--force")])
 def test_data_loss_can_be_accepted(create, arguments):
     servers = create(nodes=2, replicas=1)
+    assert servers.run("wipe", arguments[0]).code == ExitCode.USAGE
+    assert servers.has_data("n2")
     assert servers.run("wipe", *arguments).code == ExitCode.DONE
     assert not servers.has_data("n2")
 
@@ -304,8 +306,10 @@ def test_python_has_the_same_guards(create, monkeypatch):
         cluster.wipe("n2")
     assert servers.has_data("n2")
     monkeypatch.setattr(membership.CassandraMembers, "follow", Mock(return_value=()))
-    with pytest.warns(UserWarning) as caught:
+    with pytest.raises(kvctl.ContradictionError, match="last replica"):
         cluster.remove_node("n2", lost=True)
+    with pytest.warns(UserWarning) as caught:
+        cluster.remove_node("n2", lost=True, force=True)
     assert any("keyspace 'app'" in str(warning.message) for warning in caught)
     assert cluster.wipe("n2", force=True) == ("n2",)
 
