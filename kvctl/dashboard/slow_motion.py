@@ -10,11 +10,10 @@ from kvctl.dashboard.actions.controller import notify_read_only
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.model.repairs import recovery_duration_ms
 from kvctl.dashboard.status_messages import StatusReporter
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
+from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
 from kvctl.engine.capabilities import Capability
-from kvctl.text.slow_motion import describe_unpaced, slow_motion_note
+from kvctl.text.slow_motion import SLOW_MOTION_NOTE
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.status import NodeSnapshot
 
 if TYPE_CHECKING:
     from kvctl.cluster.slow_motion import SlowMotionLease
@@ -25,7 +24,6 @@ POLL_INTERVAL_S = 1.0
 FIRST_POLL_TIMEOUT_S = 2.0
 QUICK_RECOVERY_MS = 3000
 TIP = "that recovery took under 3s; press Z to watch the next one in slow motion"
-_UPGRADE_HINT = "run `kvctl restart --all` to switch versions"
 
 
 class SlowMotionControl:
@@ -81,24 +79,18 @@ class SlowMotionControl:
     async def _switch_lease(self, engine: Engine, *, may_end: bool) -> None:
         from kvctl.cluster import slow_motion  # noqa: PLC0415 - fast startup, and not in a browser
 
-        directory, snapshots = _directory(engine), self._snapshots()
+        directory = _directory(engine)
         if may_end and slow_motion.is_slow_motion(directory):
             slow_motion.end_slow_motion(directory)
             self.close()
             self._status.show("slow motion is off", OK)
         elif self._read_only:
             notify_read_only(self._status, self._monitor)
-        elif snapshots and all(snapshot.slow_motion is None for snapshot in snapshots.values()):
-            self._status.show(describe_unpaced(snapshots), BAD, _UPGRADE_HINT)
         else:
             self.close()
             self._lease, self._offers_tip = slow_motion.SlowMotionLease(directory), False
-            self._status.show(slow_motion_note(snapshots), WARN, "press Z to end it")
+            self._status.show(SLOW_MOTION_NOTE, WARN, "press Z to end it")
         await asyncio.to_thread(slow_motion.notify_nodes, directory)
-
-    def _snapshots(self) -> dict[str, NodeSnapshot]:
-        nodes = self._monitor.view.nodes
-        return {name: node.snapshot for name, node in nodes.items() if node.answers}
 
     def poll(self) -> None:
         """Report the end of this dashboard's lease, or offer slow motion after a quick recovery."""
@@ -113,8 +105,9 @@ class SlowMotionControl:
                     self._status.show_tip(TIP)
 
     def _can_slow_down(self) -> bool:
-        """Return True if some nodes have slow motion, and it is off on all of them."""
-        return {snapshot.slow_motion for snapshot in self._snapshots().values()} - {None} == {False}
+        """Return True if some nodes respond, and slow motion is off on all of them."""
+        nodes = self._monitor.view.nodes.values()
+        return {node.snapshot.slow_motion for node in nodes if node.answers} == {False}
 
     def close(self) -> None:
         """Release this dashboard's lease, if it has one."""

@@ -13,7 +13,7 @@ commits if the node misses the poll.
 
 The node itself need not respond, since a stalled commit often makes it miss a poll. For the same
 reason, a link is blamed only if both of its ends respond. An observer that reports no pace, such as
-one of an older release, counts as neither late nor prompt.
+one in an old recording, counts as neither late nor prompt.
 """
 
 from __future__ import annotations

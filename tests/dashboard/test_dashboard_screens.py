@@ -162,7 +162,7 @@ def test_view_follows_the_cluster_and_repaints_only_on_changes() -> None:
         assert "kvctl restart --all" in dashboard.notice
         assert dashboard.text.count("● v0.2.0") == 2
         await dashboard.press("question_mark")
-        assert "kvctl restart --all --rolling" in dashboard.text
+        assert "kvctl restart --all" in dashboard.text
         await dashboard.press("escape")
         await dashboard.observe(*(node_response(name, now_ms[0] + 1) for name in ("n1", "n2")))
         assert "v0.2.0" not in dashboard.text

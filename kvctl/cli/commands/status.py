@@ -41,7 +41,7 @@ from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import AvailabilityDocument, StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.node_names import describe_state, summarize_list
-from kvctl.text.slow_motion import HOW_TO_END, slow_motion_note
+from kvctl.text.slow_motion import HOW_TO_END, SLOW_MOTION_NOTE
 from kvctl_node.errors import StoreError, UnavailableError
 
 STATUS_TIMEOUT_S = 1.0
@@ -243,7 +243,7 @@ def _show_notes(run: Invocation, status: ClusterStatus, failing: Iterable[str]) 
         remedy = REMEDIES[HintState.HELD]
         run.out.note(f"hint delivery is paused on {summarize_list(holders)}; {remedy}")
     if status.slow_motion:
-        run.out.warn(slow_motion_note(snapshots), hint=HOW_TO_END)
+        run.out.warn(SLOW_MOTION_NOTE, hint=HOW_TO_END)
     if status.in_force:
         run.out.note(active_faults_note(status.in_force))
     if any(node.state == UP for node in status.nodes):  # Otherwise, the table says it all.

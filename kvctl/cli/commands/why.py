@@ -15,7 +15,7 @@ from kvctl.analysis.keys.stored_records import format_dots
 from kvctl.analysis.keys.typed_values import explain_parts
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
-from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone
+from kvctl.cli.render.siblings import describe_dot, format_sibling
 from kvctl.client.arguments import check_key
 from kvctl.client.client import stale_reads_default
 from kvctl.client.observing import observe_key
@@ -29,8 +29,7 @@ from kvctl.processes.logs import read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
 from kvctl.text.dots import format_dot
-from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
-from kvctl.text.plural import pluralize
+from kvctl.text.node_names import join_with_and, sort_names
 from kvctl_node.causality.causal_context import highest_by_actor, split_actor
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.causality.expiry import without_expired
@@ -121,10 +120,10 @@ def _describe_current_state(
     run: Invocation, key: bytes, history: list[WriteEffect]
 ) -> Iterator[str]:
     """Describe the merge of all copies of the key, and the nodes that differ from it."""
-    copies = _read_copies(run, key)
-    if copies is None:
-        yield from _describe_quorum_read(run, key)
+    if key.decode().startswith(tuple(run.engine.config.linearizable)):
+        yield from _describe_linearizable_key(run, key)
         return
+    copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
     nodes = copies.document.nodes.values()
     visible = encode_object(without_expired(copies.merged, copies.now_ms))
     result = GetResult(key, visible, cluster_id=run.engine.config.cluster_id)
@@ -173,13 +172,6 @@ def _describe_renumbering(copies: KeyCopies, history: list[WriteEffect]) -> Iter
             )
 
 
-def _read_copies(run: Invocation, key: bytes) -> KeyCopies | None:
-    """Return each node's copy, or None if the key is linearizable."""
-    if key.decode().startswith(tuple(run.engine.config.linearizable)):
-        return None
-    return run.engine.inspect(key, timeout_s=run.request_timeout_s)
-
-
 def _observe(run: Invocation, key: bytes) -> GetResult:
     """Read the key as `kvctl get` would, but without read repair."""
     with run.connect() as client, stale_reads_default(client, None):
@@ -206,22 +198,16 @@ def _describe_stale_read(run: Invocation, result: GetResult) -> Iterator[str]:
     )
 
 
-def _describe_quorum_read(run: Invocation, key: bytes) -> Iterator[str]:
+def _describe_linearizable_key(run: Invocation, key: bytes) -> Iterator[str]:
     try:
         result = _observe(run, key)
     except (ClusterUnreachableError, UnavailableError) as error:
         yield f"The key cannot be read: {error.message}"
         return
-    if result.possibly_stale:
-        yield from _describe_stale_read(run, result)
-        return
     if result.found:
         yield from _describe_versions(run, result, "concurrent versions")
     else:
-        yield _describe_absence(result)
-    if result.revision is None:  # A majority decides a linearizable key.
-        yield from _describe_stale(result)
-        yield from _describe_unread(result)
+        yield "The key has no value: it was deleted, has expired or was never written."
 
 
 def _describe_versions(run: Invocation, result: GetResult, plural: str) -> Iterator[str]:
@@ -239,36 +225,6 @@ def _describe_versions(run: Invocation, result: GetResult, plural: str) -> Itera
         yield f"The key has one version: {versions[0]}"
     else:
         yield f"The key has {len(versions)} {plural}: {', '.join(versions)}"
-
-
-def _describe_absence(result: GetResult) -> str:
-    """Say why a read with `explain` found no value, as far as its responses show."""
-    if result.revision is not None:
-        return "The key has no value: it was deleted, has expired or was never written."
-    if stored_object(result).siblings:
-        return "The key was deleted; the newest version that the read found is a tombstone."
-    if is_tombstone(result):  # A record remains, but the read hid all of its versions.
-        return "The newest data that the read found has expired."
-    return f"The key was not found on {join_with_and(sort_names(result.replied))}."
-
-
-def _describe_stale(result: GetResult) -> Iterator[str]:
-    """Name the primary replicas whose records differed from the result of a read with `explain`."""
-    explanation = result.explanation or {}
-    for node, answer in sorted_by_name(explanation["answers"]):
-        if node in explanation["primaries"] and not answer["current"]:
-            yield f"{node} is stale: it returned another record, or none."
-
-
-def _describe_unread(result: GetResult) -> Iterator[str]:
-    """Name the primary replicas whose records a read with `explain` did not include."""
-    explanation = result.explanation or {}
-    unread = [node for node in explanation["primaries"] if node not in explanation["answers"]]
-    if unreachable := [node for node in unread if node in explanation["unreachable"]]:
-        yield f"{join_with_and(unreachable)} could not be reached and may hold other versions."
-    if others := len(unread) - len(unreachable):
-        replicas = pluralize(others, "reachable replica")
-        yield f"The read did not include {replicas}, which may hold other versions."
 
 
 def _print_timeline(

@@ -106,7 +106,7 @@ def _describe_role_in_move(facts: RequestFacts, node: str) -> str:
 def _find_excluding_dc(facts: RequestFacts, node: str) -> str:
     """Return the only data center that counts if the node is known to be outside it, or else ""."""
     groups = all_groups(facts)
-    if not groups or any(group.eligible is None or node in group.eligible for group in groups):
+    if not groups or any(node in group.eligible for group in groups):
         return ""
     return groups[0].dc
 
@@ -133,8 +133,6 @@ def _describe_lateness(facts: RequestFacts, reply: str) -> str:
         return f"its {reply} came after the deadline"
     if facts.error:
         return f"its {reply} came after the request had failed"
-    if any(group.dc and group.eligible is None for group in all_groups(facts)):
-        return f"its {reply} came after the response"  # It is unknown whether it could count.
     return f"its {reply} came too late to count"
 
 

@@ -157,7 +157,7 @@ def _describe_missing_facts(evidence: Evidence) -> str:
         return f"No node reported that it coordinated the {operation}."
     return (
         f"{coordinators[-1]} coordinated the {operation}, but did not report the details; it may "
-        "be slow or down, or run release 0.10.0 or earlier."
+        "be slow or down."
     )
 
 

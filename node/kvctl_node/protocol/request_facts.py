@@ -46,7 +46,7 @@ class GroupTally(msgspec.Struct, frozen=True):
     needed: int
     dc: str
     counted: list[str]
-    eligible: list[str] | None = None
+    eligible: list[str]
     """The nodes that could have counted."""
 
 

@@ -4,7 +4,7 @@ Each component of the node fills in its own fields of `NodeSnapshot`. kvctl deco
 once, as part of the `StatusDone` reply, and then uses its attributes.
 
 On the wire and in recordings, these structs are maps keyed by field name, so fields can be added. A
-reader ignores unknown fields, and uses the default for any field that an older node omits. Existing
+reader ignores unknown fields, and uses the default for any field that is missing. Existing
 fields must never be renamed or change type.
 """
 

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
 import kvctl as api
-from kvctl.cluster.engine import BuiltinEngine
-from kvctl.engine.capabilities import UnsupportedError
 from kvctl.gateway.gateway_types import HTTP, REDIS
 from tests.cli.cli_run import Command
 from tests.support import simulated_store
@@ -85,24 +82,6 @@ def test_why_reports_what_a_get_returns(kvctl: Command, on) -> None:
     assert "A get has no read quorum: primary replicas n1, n2 did not respond." in story
     assert "returns the possibly stale copy on n3: alice" in story
     assert "no value" in kvctl("why", "absent").text
-
-
-def test_why_reports_a_stale_read_if_it_cannot_inspect_the_copies(
-    kvctl: Command, on, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(BuiltinEngine, "inspect", Mock(side_effect=UnsupportedError("too old")))
-    story = " ".join(kvctl("why", "k").text.split())
-    assert story.endswith("returns the possibly stale copy on n3: alice")
-
-
-def test_why_names_the_replica_that_its_quorum_read_could_not_reach(
-    kvctl: Command, simulated: SimulatedStore, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(BuiltinEngine, "inspect", Mock(side_effect=UnsupportedError("too old")))
-    simulated.client.put("k", "alice", w="all")
-    simulated.stop("n2")
-    story = " ".join(kvctl("why", "k").text.split())
-    assert "= alice" in story and "n2 could not be reached" in story
 
 
 @pytest.mark.parametrize("of_client", [None, False])
