@@ -72,7 +72,7 @@ class DashboardOptions(Struct, frozen=True):
     ascii: Annotated[bool, "Use only ASCII characters."] = False
     theme: Theme = None
     web: Annotated[
-        bool, "Serve a read-only dashboard on localhost (requires the textual-serve package)."
+        bool, "Serve a read-only dashboard on localhost, at a secret URL (needs the `web` extra)."
     ] = False
     port: Annotated[int | None, "Port for --web (default: 8765).", Between(1, 65535)] = None
     writable: Annotated[bool, "With --web, allow every browser tab to change the cluster."] = False

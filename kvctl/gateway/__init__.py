@@ -5,4 +5,5 @@
 * `gateway_types`: describes both gateways to `kvctl.cluster.lifecycle.sidecars`, which starts and
   stops their processes.
 * `peer_auth`: recognizes the connections of the cluster's owner.
+* `host_header`: the defense against DNS rebinding, shared by all of kvctl's HTTP servers.
 """

@@ -2,8 +2,7 @@
 
 The server listens on the loopback interface by default. A web page in a local browser could still
 reach it, so it rejects cross-site requests: those that have an `Origin` header or a non-local
-`Host` header. The `Host` check prevents DNS rebinding, in which an attacker briefly points their
-own domain at 127.0.0.1 so that the browser treats this server as the attacker's origin.
+`Host` header. See `kvctl.gateway.host_header`.
 
 Containers refer to their host as `host.docker.internal`, `host.containers.internal` or a similar
 name, which Docker Desktop and Podman Machine forward to the loopback interface. These names are
@@ -25,8 +24,8 @@ from math import inf
 from socketserver import TCPServer
 from threading import Lock
 from typing import Final
-from urllib.parse import urlsplit
 
+from kvctl.gateway.host_header import host_name
 from kvctl.metrics.exposition import TextFormat
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -152,10 +151,10 @@ class _Handler(BaseHTTPRequestHandler):
             return True
         if not self.server.is_local:
             return False
+        name = host_name(self.headers.get("Host", ""))
+        if name == "localhost" or _CONTAINER_HOST_NAME.fullmatch(name):
+            return False
         try:
-            name = urlsplit(f"//{self.headers.get('Host', '')}").hostname or ""
-            if name == "localhost" or _CONTAINER_HOST_NAME.fullmatch(name):
-                return False
             return not ip_address(name).is_loopback
         except ValueError:
             return True

@@ -1,11 +1,12 @@
 """The web dashboard's access rules and content security policy.
 
-The server has no authentication, and browsers allow any page to open a WebSocket to localhost. To
-compensate:
+Any local user can connect to the port, and browsers allow any page to open a WebSocket to
+localhost. Therefore:
 
 * The server binds only to 127.0.0.1.
-* It accepts a request only if the Host header names the server, which prevents DNS rebinding, and
-  the Origin header, if present, is the server's own.
+* Every request, except for static files, needs the token of the printed URL. The token is not kept
+  in a cookie, which the browser would also send to other users' ports on localhost.
+* The Host header must be a loopback name, and the Origin header, if present, must match it.
 * The page may not load anything from other servers, even fonts, and other pages may not frame it.
 """
 
@@ -14,8 +15,14 @@ from __future__ import annotations
 import re
 from html import escape
 
+from kvctl.gateway.host_header import host_name
+
 HOST = "127.0.0.1"
-_EXTERNAL_STYLES = re.compile(r'<link\s[^>]*href="https?://(?!127\.0\.0\.1)[^>]*>', re.DOTALL)
+PLACEHOLDER_URL = "http://dashboard.invalid"
+"""The server's address in a page before `rewrite_page`. The real one depends on the request."""
+_PLACEHOLDER_SOCKET = "ws://dashboard.invalid/ws"
+_HOST_NAMES = (HOST, "localhost")
+_EXTERNAL_STYLES = re.compile(r'<link\s[^>]*href="https?://[^>]*>', re.DOTALL)
 _HEAD = """
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <link rel="icon" href="data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 8 8'>
@@ -27,30 +34,27 @@ shown.fontSize = Math.min(shown.fontSize, Math.floor(innerWidth / 48));  // 80 l
 </script>"""
 
 
-def is_same_origin(host: str, origin: str | None, port: int) -> bool:
+def is_same_origin(host: str, origin: str | None) -> bool:
     """Return True if a request comes from this server's own page or from the address bar."""
-    hosts = {f"{HOST}:{port}", f"localhost:{port}"}
-    return host in hosts and (origin is None or origin in {f"http://{name}" for name in hosts})
+    return host_name(host) in _HOST_NAMES and origin in (None, f"http://{host}")
 
 
-def rewrite_page(page: str, title: str) -> str:
-    """Add a title and an icon to the HTML page, and remove its external stylesheets.
+def rewrite_page(page: str, title: str, socket_url: str) -> str:
+    """Add a title, an icon and the WebSocket's URL to the page, and remove external stylesheets.
 
     An added script shrinks the font so that 80 columns fit on a narrow screen, such as a phone's.
     """
+    page = page.replace(_PLACEHOLDER_SOCKET, socket_url).replace(PLACEHOLDER_URL, "")
     head = f"<head><title>{escape(title)}</title>{_HEAD}"
     page = _EXTERNAL_STYLES.sub("", page).replace("<head>", head, 1)
     return page.replace("</body>", f"{_FIT_FONT_SCRIPT}</body>", 1)
 
 
-def security_headers(port: int) -> dict[str, str]:
+def security_headers(host: str) -> dict[str, str]:
     """Return the HTTP headers that restrict what the page can load and where it can be embedded."""
-    origins = f"http://{HOST}:{port} http://localhost:{port}"
     policy = (
-        f"default-src {origins}; style-src {origins} 'unsafe-inline'; "
-        f"script-src {origins} 'unsafe-inline'; "
-        f"img-src {origins} data:; connect-src {origins} ws://{HOST}:{port} ws://localhost:{port}; "
-        "frame-ancestors 'none'"
+        "default-src 'self'; style-src 'self' 'unsafe-inline'; script-src 'self' 'unsafe-inline'; "
+        f"img-src 'self' data:; connect-src 'self' ws://{host}; frame-ancestors 'none'"
     )
     return {
         "Content-Security-Policy": policy,

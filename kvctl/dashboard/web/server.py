@@ -5,13 +5,20 @@ This module requires the optional `textual-serve` package.
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 from textual_serve.server import Server
 
 from kvctl.cluster.processes.foreground import interrupt_on_termination
-from kvctl.dashboard.web.origin_policy import HOST, is_same_origin, rewrite_page, security_headers
+from kvctl.dashboard.web.origin_policy import (
+    HOST,
+    PLACEHOLDER_URL,
+    is_same_origin,
+    rewrite_page,
+    security_headers,
+)
 
 SHUTDOWN_S = 1.0
 
@@ -19,12 +26,15 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class GuardedServer(Server):
-    """A `textual-serve` server that rejects cross-origin requests."""
+    """A `textual-serve` server that rejects cross-origin requests, and those without its token."""
 
     def __init__(self, command: str, *, port: int, title: str) -> None:
         # `exec` replaces the shell, so that the dashboard is a direct child of the server.
-        super().__init__(f"exec {command}", host=HOST, port=port, title=title)
-        self._headers = security_headers(port)
+        super().__init__(
+            f"exec {command}", host=HOST, port=port, title=title, public_url=PLACEHOLDER_URL
+        )
+        self._token = secrets.token_hex(24)
+        self.url = f"http://{HOST}:{port}/?token={self._token}"
 
     async def on_startup(self, app: web.Application) -> None:
         """Suppress the base class's startup banner."""
@@ -32,35 +42,47 @@ class GuardedServer(Server):
     async def make_app(self) -> web.Application:
         """Create the web application with the origin check as middleware."""
         app: web.Application = await self._make_app()
+        # The page's script appends a query string of its own to the WebSocket's URL.
+        app.router.add_get("/ws/{token}", self.handle_websocket)
         app.middlewares.append(self._guard)
         return app
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        if not is_same_origin(request.host, request.headers.get("Origin"), self.port):
+        if not is_same_origin(request.host, request.headers.get("Origin")):
             return web.Response(
                 status=403,
                 text="forbidden: Host and Origin must match the dashboard's local address\n",
             )
+        if request.match_info.route.name != "static" and not self._has_token(request):
+            return web.Response(
+                status=403,
+                text="forbidden: the token is missing or incorrect; open the URL that "
+                "`kvctl dashboard --web` printed\n",
+            )
         response = await handler(request)
         if not response.prepared:
-            response.headers.update(self._headers)
+            response.headers.update(security_headers(request.host))
             if isinstance(response, web.Response) and response.content_type == "text/html":
-                response.text = rewrite_page(response.text or "", self.title)
+                socket_url = f"ws://{request.host}/ws/{self._token}"
+                response.text = rewrite_page(response.text or "", self.title, socket_url)
         return response
+
+    def _has_token(self, request: web.Request) -> bool:
+        sent = request.match_info.get("token") or request.query.get("token", "")
+        return sent.isascii() and secrets.compare_digest(sent, self._token)
 
 
 def run_server(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
     """Serve until a signal arrives, and then raise `KeyboardInterrupt`."""
+    server = GuardedServer(command, port=port, title=title)
     with interrupt_on_termination():
         web.run_app(
-            GuardedServer(command, port=port, title=title).make_app(),
+            server.make_app(),
             host=HOST,
             port=port,
             # aiohttp calls this once the server is listening.
-            print=lambda *_: announce(
-                f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"
-            ),
+            print=lambda *_: announce(f"serving {title} at {server.url} (press Ctrl+C to stop)"),
             # Open tabs never disconnect on their own, so do not wait long for them.
             shutdown_timeout=SHUTDOWN_S,
             handle_signals=False,

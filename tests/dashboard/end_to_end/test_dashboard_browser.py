@@ -39,9 +39,10 @@ def cluster(three_nodes: Cluster) -> Cluster:
 class DashboardServer:
     """A running `kvctl dashboard --web` process."""
 
-    def __init__(self, port: int, process: subprocess.Popen[str]) -> None:
+    def __init__(self, port: int, token: str, process: subprocess.Popen[str]) -> None:
         self.port = port
-        self.url = f"http://127.0.0.1:{port}/"
+        self.token = token
+        self.url = f"http://127.0.0.1:{port}/?token={token}"
         self.process = process
 
     def tabs(self) -> list[psutil.Process]:
@@ -75,8 +76,9 @@ def serve_dashboard(cluster: Cluster, *options: str) -> Iterator[DashboardServer
     assert process.stderr is not None
     try:
         first_line = process.stderr.readline()
-        assert f"http://127.0.0.1:{port}" in first_line, first_line
-        server = DashboardServer(port, process)
+        _, url, rest = first_line.partition(f"http://127.0.0.1:{port}/?token=")
+        assert url, first_line
+        server = DashboardServer(port, rest.split()[0], process)
         yield server
         if process.returncode is None:
             server.stop(signal.SIGINT)
@@ -120,7 +122,7 @@ Page = Callable[[web.Request], Coroutine[Any, Any, web.Response]]
 CROSS_ORIGIN_PAGE = """<!DOCTYPE html><title>elsewhere</title><iframe src="{url}"></iframe><script>
 async function tries() {{
   const opened = await new Promise((resolve) => {{
-    const socket = new WebSocket("{url}ws?width=80&height=24".replace("http", "ws"));
+    const socket = new WebSocket("{url}".replace("http", "ws").replace("?token=", "ws/"));
     socket.onopen = () => resolve("open"); socket.onerror = () => resolve("refused");
   }});
   const read = await fetch("{url}").then(() => "read", () => "refused");
@@ -158,8 +160,10 @@ def test_cross_origin_pages_and_rebound_host_names_are_rejected(
                 await runner.cleanup()
             await browser.open(f"http://{REBOUND_HOST}:{server.port}/")
             await browser.until_true("document.body.innerText.includes('must match the dashboard')")
-            assert not server.tabs(), "rejected requests must not start a dashboard"
             await browser.open(f"http://localhost:{server.port}/")
+            await browser.until_true("document.body.innerText.includes('token is missing')")
+            assert not server.tabs(), "rejected requests must not start a dashboard"
+            await browser.open(f"http://localhost:{server.port}/?token={server.token}")
             await browser.until(shows_all_up)
 
         browse(scenario)

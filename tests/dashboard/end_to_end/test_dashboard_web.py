@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import shlex
 import signal
 import socket
@@ -27,12 +28,14 @@ from tests.support.waiting import DEADLINE_S
         ("127.0.0.1:8765", "https://127.0.0.1:8765", False),
         ("127.0.0.1:8765", "null", False),
         ("rebound.example:8765", None, False),
-        ("127.0.0.1:9999", None, False),
+        ("localhost", "http://localhost", True),
+        ("localhost:9000", "http://localhost:8765", False),
+        ("localhost:9000; script-src *", None, False),
         ("", None, False),
     ],
 )
 def test_only_same_origin_requests_are_allowed(host: str, origin: str | None, is_own: bool) -> None:
-    assert origin_policy.is_same_origin(host, origin, 8765) is is_own
+    assert origin_policy.is_same_origin(host, origin) is is_own
 
 
 def test_web_dashboard_is_read_only_by_default() -> None:
@@ -54,12 +57,12 @@ def test_replay_path_is_quoted_for_the_shell() -> None:
 def test_page_has_a_title_and_no_external_resources() -> None:
     page = (
         "<head>\n"
-        '<link rel="stylesheet" href="http://127.0.0.1:8765/static/css/xterm.css" />\n'
+        '<link rel="stylesheet" href="http://dashboard.invalid/static/css/xterm.css" />\n'
         '<link\n  rel="stylesheet"\n  href="https://fonts.example.com/css?family=Mono"\n/>'
     )
-    rewritten = origin_policy.rewrite_page(page, "of <demo>")
+    rewritten = origin_policy.rewrite_page(page, "of <demo>", "ws://localhost/ws")
     assert "<title>of &lt;demo&gt;</title>" in rewritten
-    assert "xterm.css" in rewritten and "fonts.example.com" not in rewritten
+    assert '"/static/css/xterm.css"' in rewritten and "fonts.example.com" not in rewritten
 
 
 def test_missing_textual_serve_is_reported_with_an_install_hint(
@@ -79,6 +82,31 @@ def test_port_in_use_is_reported_before_serving() -> None:
         with pytest.raises(launch.WebServerError) as caught:
             launch.serve("true", port=taken.getsockname()[1], title="kvctl", announce=print)
     assert "--port" in caught.value.hint
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1:8765", "localhost:9000", "127.0.0.1"])
+def test_the_page_needs_the_token_and_works_on_any_port(host: str) -> None:
+    pytest.importorskip("textual_serve")
+    from aiohttp.test_utils import TestClient, TestServer
+
+    from kvctl.dashboard.web.server import GuardedServer
+
+    server = GuardedServer("true", port=8765, title="kvctl")
+    token = server.url.partition("?token=")[2]
+
+    async def browse() -> None:
+        async with TestClient(TestServer(await server.make_app()), headers={"Host": host}) as web:
+            for path in ("/", "/?token=", "/?token=é", "/ws", "/ws/wrong", "/download/a"):
+                response = await web.get(path)
+                assert (response.status, token in await response.text()) == (403, False)
+            response = await web.get(f"/?token={token}")
+            page = await response.text()
+            assert f'"ws://{host}/ws/{token}"' in page
+            assert f"ws://{host};" in response.headers["Content-Security-Policy"]
+            [script] = re.findall(r'<script src="(/[^"]+)"', page)
+            assert (await web.get(script)).status == 200
+
+    asyncio.run(browse())
 
 
 BUSY_TAB = """
@@ -134,10 +162,10 @@ def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
         [sys.executable, "-c", SERVER, command, str(port)], stdout=subprocess.PIPE, text=True
     )
 
-    async def interrupt_with_an_open_tab() -> None:
+    async def interrupt_with_an_open_tab(token: str) -> None:
         async with (
             aiohttp.ClientSession() as session,
-            session.ws_connect(f"http://127.0.0.1:{port}/ws") as tab,
+            session.ws_connect(f"http://127.0.0.1:{port}/ws/{token}") as tab,
         ):
             await tab.send_json(["ping", 1])
             assert await tab.receive_json() == ["pong", 1]
@@ -146,8 +174,8 @@ def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
 
     assert server.stdout
     try:
-        assert str(port) in server.stdout.readline()
-        asyncio.run(interrupt_with_an_open_tab())
+        [token] = re.findall(rf":{port}/\?token=(\w+)", server.stdout.readline())
+        asyncio.run(interrupt_with_an_open_tab(token))
     finally:
         server.kill()
         server.stdout.close()

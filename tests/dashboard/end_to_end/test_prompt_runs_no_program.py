@@ -38,7 +38,7 @@ def test_a_typed_program_is_refused(line: str) -> None:
             parse_command(line, view, pages)
 
 
-async def type_in_a_tab(port: int, lines: list[str]) -> None:
+async def type_in_a_tab(port: int, token: str, lines: list[str]) -> None:
     """Type each line at the prompt, followed by a write that shows that it has been handled."""
     import aiohttp
 
@@ -46,7 +46,7 @@ async def type_in_a_tab(port: int, lines: list[str]) -> None:
     async with (
         asyncio.timeout(DEADLINE_S),
         aiohttp.ClientSession() as session,
-        session.ws_connect(f"http://127.0.0.1:{port}/ws?width=120&height=30") as tab,
+        session.ws_connect(f"http://127.0.0.1:{port}/ws/{token}?width=120&height=30") as tab,
     ):
 
         async def until(condition: Callable[[str], bool]) -> None:
@@ -72,8 +72,9 @@ def test_a_writable_web_dashboard_runs_no_program(three_nodes: Cluster, tmp_path
             client.put("k", value, blind=True)
         with start_kvctl(three_nodes.home, *arguments, stderr=subprocess.STDOUT) as server:
             try:
-                assert server.stdout and str(port) in server.stdout.readline()
-                asyncio.run(type_in_a_tab(port, lines))
+                assert server.stdout
+                token = server.stdout.readline().partition("?token=")[2].split()[0]
+                asyncio.run(type_in_a_tab(port, token, lines))
             finally:
                 server.send_signal(signal.SIGINT)
                 server.communicate(timeout=DEADLINE_S)

@@ -12,21 +12,20 @@ serves no pages of its own, so it rejects every request that a page could have c
 from __future__ import annotations
 
 import hmac
-import re
 from typing import Final
 
 from aiohttp import web
 
 from kvctl.extensions.gateways.http.responses import HttpError
+from kvctl.gateway.host_header import host_name
 
-_LOOPBACK_HOST: Final = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:[0-9]{1,5})?", re.IGNORECASE)
-"""Any port is accepted, so that requests can arrive through an SSH tunnel."""
+_HOST_NAMES: Final = ("127.0.0.1", "localhost", "::1")
 
 
 def reject_web_pages(request: web.BaseRequest) -> None:
     """Raise a 403 `HttpError` if a web page could have sent the request."""
     host = request.headers.get("Host", "")
-    if not _LOOPBACK_HOST.fullmatch(host):
+    if host_name(host) not in _HOST_NAMES:
         raise HttpError(
             403, "forbidden", f"host {host!r} is not allowed", hint="use 127.0.0.1 or localhost"
         )
