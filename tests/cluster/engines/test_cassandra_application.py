@@ -36,13 +36,7 @@ INSERT INTO items (id, name) VALUES (21, 'a;b');
 """
 
 
-@pytest.fixture(
-    scope="module", params=[pytest.param(release, marks=pytest.mark.long) for release in RELEASES]
-)
-def cluster(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[kvctl.Cluster]:
-    version = request.param
+def skip_unless_installed(version: str) -> None:
     try:
         check_driver()
         find_java(version)
@@ -50,6 +44,16 @@ def cluster(
             pytest.skip(f"run `python -m kvctl.extensions.cassandra.local.install {version}` first")
     except (kvctl.NodeStartError, kvctl.InvalidRequestError) as error:
         pytest.skip(error.message)
+
+
+@pytest.fixture(
+    scope="module", params=[pytest.param(release, marks=pytest.mark.long) for release in RELEASES]
+)
+def cluster(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[kvctl.Cluster]:
+    version = request.param
+    skip_unless_installed(version)
     schema = tmp_path_factory.mktemp("schema") / "shop.cql"
     schema.write_text(SCHEMA)
     options = {"cassandra_version": version, "settings": SETTINGS, "schema": schema}

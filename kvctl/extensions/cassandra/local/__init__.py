@@ -11,6 +11,7 @@ address and advertise another, where a proxy forwards their traffic and applies 
 * `cluster_directory`: the cluster's directory and files.
 * `tokens`, `node_config`, `jvm`: each node's tokens, configuration files and command line.
 * `settings`, `settings_check`, `configure`: the user's settings, their validation, and changes.
+* `access`: keeps other local users away from the ports.
 * `login`: kvctl's own role, for clusters with password authentication.
 * `cql_file`, `schema_file`: parse and apply the file of `up --schema`.
 * `processes`, `watchdog`: start and find the cluster's processes, and clean up after a killed `up`.

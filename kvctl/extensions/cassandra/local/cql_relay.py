@@ -11,9 +11,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
+from kvctl.extensions.cassandra.local.access import admits
 from kvctl.extensions.cassandra.local.cluster_directory import HOST
 from kvctl.extensions.cassandra.local.cql_frames import CqlFraming
 from kvctl.tcp_faults.interceptor import Interceptors, reset_transport
@@ -29,7 +30,15 @@ _log = logging.getLogger(__name__)
 class CqlRelay:
     """Forwards `HOST:port` to the same port of `node_host`, until `close`."""
 
-    def __init__(self, node_host: str, port: int, claim: Claim | None = None) -> None:
+    def __init__(
+        self,
+        node_host: str,
+        port: int,
+        claim: Claim | None = None,
+        is_public: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """Start relaying. Other users are turned away unless `is_public` returns True."""
+        self.is_public = is_public
         self.node_address = (node_host, port)
         self.interceptors = Interceptors(claim)
         self.clients: set[_ClientEnd] = set()
@@ -128,9 +137,13 @@ class _ClientEnd(_End):
         self._statements: set[int] = set()
         """The stream IDs of the statements whose replies are to be counted."""
         self.delayed_frames = 0
+        self._connecting: asyncio.Task[None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport
+        if not (admits(transport) or self._relay.is_public()):
+            self.transport.abort()
+            return
         self._relay.clients.add(self)
         self._relay.interceptors.intercept(self)
         self._connecting = asyncio.create_task(self._connect())
@@ -196,5 +209,6 @@ class _ClientEnd(_End):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._relay.clients.discard(self)
-        self._connecting.cancel()
+        if self._connecting is not None:
+            self._connecting.cancel()
         super().connection_lost(exc)

@@ -26,7 +26,8 @@ _EXPORTED = """
 java.base/java.lang.ref java.base/jdk.internal.misc java.base/jdk.internal.ref
 java.base/jdk.internal.util java.base/sun.nio.ch java.management.rmi/com.sun.jmx.remote.internal.rmi
 java.rmi/sun.rmi.registry java.rmi/sun.rmi.server java.sql/java.sql
-jdk.compiler/com.sun.tools.javac.file jdk.unsupported/sun.misc
+java.management/com.sun.jmx.remote.security jdk.compiler/com.sun.tools.javac.file
+jdk.unsupported/sun.misc
 """
 FAST_START = (
     "-XX:TieredStopAtLevel=1",

@@ -8,10 +8,12 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from kvctl.errors import HomeError
+from kvctl.extensions.cassandra.local.access import prepare_access
 from kvctl.extensions.cassandra.local.cluster_directory import (
     DEFAULT_DC,
     DEFAULT_RACK,
     HOST,
+    CassandraDirectory,
     JoinMode,
     LocalCluster,
 )
@@ -111,11 +113,16 @@ def write_server_files(
 
 def requires_password(cluster: LocalCluster, name: str) -> bool:
     """Return True if a node was last started with password authentication."""
-    path = cluster.directory.node(name) / "cassandra.yaml"
+    return "PasswordAuthenticator" in chosen_authenticator(cluster.directory, name)
+
+
+def chosen_authenticator(directory: CassandraDirectory, name: str) -> str:
+    """Return the `authenticator` setting with which a node was last started, or "" if unset."""
+    path = directory.node(name) / "cassandra.yaml"
     try:
-        return bool(re.search(rb"\nauthenticator: .*PasswordAuthenticator", path.read_bytes()))
+        return "".join(re.findall(r"\nauthenticator\b(.*)", path.read_text("utf-8", "replace")))
     except FileNotFoundError:
-        return False
+        return ""
     except OSError as error:
         raise HomeError(f"cannot read {path}: {error.strerror}") from error
 
@@ -142,6 +149,7 @@ def prepare_node(cluster: LocalCluster, name: str, jvm: Jvm, *flags: str) -> lis
         *flags,
         *join_flags[cluster.state.nodes[name].join],
         f"-Dcassandra.jmx.local.port={spec.event_port}",
+        *prepare_access(home),
         dc=spec.dc,
         rack=spec.zone,
     )

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 
 from kvctl.errors import ClusterUnreachableError, KvctlError, WaitTimeoutError
+from kvctl.extensions.cassandra.local.access import nodetool_login
 from kvctl.extensions.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.extensions.cassandra.local.jvm import FAST_START, Jvm
 from kvctl.extensions.cassandra.local.processes import (
@@ -64,7 +65,8 @@ def nodetool_command(cluster: LocalCluster, name: str, *arguments: str) -> list[
         f"-Dcassandra.config={(directory.node(name) / 'cassandra.yaml').as_uri()}",
     )
     port = str(cluster.config.node(name).event_port)
-    return [*java, _NODETOOL_CLASS, "--host", HOST, "--port", port, "--print-port", *arguments]
+    options = ["--host", HOST, "--port", port, *nodetool_login(directory.node(name))]
+    return [*java, _NODETOOL_CLASS, *options, "--print-port", *arguments]
 
 
 class Deadline:

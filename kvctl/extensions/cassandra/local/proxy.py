@@ -20,6 +20,7 @@ import random
 import sys
 import time
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -27,6 +28,7 @@ from pathlib import Path
 import msgspec
 
 from kvctl.engine.link_selectors import LinkSelector
+from kvctl.extensions.cassandra.local.access import admits
 from kvctl.extensions.cassandra.local.cluster_directory import (
     HOST,
     CassandraDirectory,
@@ -34,6 +36,7 @@ from kvctl.extensions.cassandra.local.cluster_directory import (
     write_document,
 )
 from kvctl.extensions.cassandra.local.cql_relay import CqlRelay
+from kvctl.extensions.cassandra.local.node_config import chosen_authenticator
 from kvctl_node import VERSION
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.runtime.faults.link_faults import Claim
@@ -89,7 +92,13 @@ class ProxyStatus(msgspec.Struct, kw_only=True):
 class Proxy:
     """Forwards each node's internode port, subject to the faults of the current plan."""
 
-    def __init__(self, hits: dict[str, int], claim: Claim | None = None) -> None:
+    def __init__(
+        self,
+        hits: dict[str, int],
+        claim: Claim | None = None,
+        has_authenticator: Callable[[str], bool] = lambda name: False,
+    ) -> None:
+        self._has_authenticator = has_authenticator
         self._claim = claim
         self.hits = Counter(hits)
         self._plan = NetworkPlan()
@@ -124,7 +133,8 @@ class Proxy:
             self._relays.pop(route).close()
         for name, port in plan.cql_ports.items():
             if (name, port) not in self._relays:
-                self._relays[name, port] = CqlRelay(plan.listen_host, port, self._claim)
+                is_public = partial(self._has_authenticator, name)
+                self._relays[name, port] = CqlRelay(plan.listen_host, port, self._claim, is_public)
             self._relays[name, port].set_faults(fault.at(name) for fault in plan.active_faults())
 
     def status(self) -> ProxyStatus:
@@ -160,6 +170,8 @@ class Proxy:
         upstream = None
         relays: list[asyncio.Task[None]] = []
         try:
+            if not admits(writer.transport):
+                return
             head = await reader.readexactly(9)
             if not head.startswith(MAGIC):
                 return
@@ -235,7 +247,11 @@ class Proxy:
 async def run_proxy(directory: CassandraDirectory) -> None:
     """Follow `network.json` until it is deleted."""
     reported = read_document(directory.proxy_status_path, ProxyStatus) or ProxyStatus()
-    proxy = Proxy(reported.hits, SharedCounts(directory.path).claim)
+    proxy = Proxy(
+        reported.hits,
+        SharedCounts(directory.path).claim,
+        lambda name: bool(chosen_authenticator(directory, name)),
+    )
     while plan := read_document(directory.network_path, NetworkPlan):
         await proxy.apply(plan)
         status = proxy.status()

@@ -18,6 +18,7 @@ from kvctl.engine.up_config import check_contradictions, new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError, HomeError, NewerFormatError, NodeStartError
 from kvctl.extensions.cassandra.local import nodes
+from kvctl.extensions.cassandra.local.access import warn_if_exposed
 from kvctl.extensions.cassandra.local.cluster_directory import (
     ENGINE,
     CassandraDirectory,
@@ -111,6 +112,7 @@ def bring_up(
         if options.foreground:
             create_marker(directory)
         started = _start_members(cluster, timeout_s, wait=wait or statements is not None)
+        warn_if_exposed(cluster, node_processes(directory))
         if options.ttl_s is not None:
             cluster.state.expiry = schedule_action(cluster, DOWN, options.ttl_s)
             cluster.save()

@@ -8,6 +8,7 @@ import pytest
 
 from kvctl.extensions.cassandra.local.cluster_directory import HOST
 from kvctl.extensions.cassandra.local.cql_relay import CqlRelay
+from kvctl.gateway import peer_auth
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.support.ports import free_ports
 from tests.support.waiting import DEADLINE_S
@@ -47,6 +48,21 @@ def run(scenario, greeting=b"first"):
             stop_node()
 
     asyncio.run(main())
+
+
+def test_another_user_is_served_only_if_the_node_has_an_authenticator(monkeypatch):
+    async def scenario(relay, connection, stop_node):
+        monkeypatch.setattr(peer_auth, "is_supported", lambda: True)
+        monkeypatch.setattr(peer_auth, "is_own_connection", lambda _: False)
+        reader, writer = await asyncio.open_connection(HOST, relay.node_address[1])
+        assert await reader.read() == b""
+        writer.close()
+        relay.is_public = lambda: True
+        other = await asyncio.open_connection(HOST, relay.node_address[1])
+        assert await round_trip(other, b"hello") == b"hello"
+        other[1].close()
+
+    run(scenario)
 
 
 def test_jitter_and_healing_never_reorder_bytes():

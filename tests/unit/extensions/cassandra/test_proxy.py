@@ -10,6 +10,7 @@ import pytest
 
 from kvctl.extensions.cassandra.local.cluster_directory import HOST
 from kvctl.extensions.cassandra.local.proxy import MAGIC, STREAMING_FLAG, NetworkPlan, Proxy
+from kvctl.gateway import peer_auth
 from kvctl.processes.ports import choose_ports, is_free
 from kvctl_node.config import NodeSpec
 from kvctl_node.protocol.link_fault import LinkFault
@@ -75,6 +76,19 @@ def run(scenario: Callable[[Network], Awaitable[None]]) -> None:
                 writer.close()
 
     asyncio.run(main())
+
+
+def test_another_user_cannot_pose_as_a_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(network: Network) -> None:
+        monkeypatch.setattr(peer_auth, "is_own_connection", lambda _: False)
+        monkeypatch.setattr(peer_auth, "is_supported", lambda: True)
+        with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
+            await round_trip(await network.connect(), b"forged")
+        monkeypatch.setattr(peer_auth, "is_supported", lambda: False)
+        assert await round_trip(await network.connect(), b"unchecked") == b"unchecked"
+        assert network.received == b"unchecked"
+
+    run(scenario)
 
 
 def test_a_cut_drops_bytes_and_healing_closes_the_damaged_connection() -> None:
