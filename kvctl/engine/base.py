@@ -261,14 +261,14 @@ class Engine(ABC):
     def wipe(self, *nodes: str, wait: bool = True, force: bool = False) -> tuple[str, ...]:
         """Delete the data of nodes, and restart those that were running.
 
-        `force` overrides the engine's guard, if it has one, against losing the last replica.
+        Raises `LastCopyError` if that may lose data, unless `force` is set.
         """
         raise self._missing(Capability.NODE_CONTROL)
 
     def has_last_copies(self, *nodes: str) -> bool:
         """Return True if wiping the nodes may erase data that no other node has.
 
-        An engine whose `wipe` refuses to do that without `force` returns False.
+        An engine that can tell only during `wipe` returns False.
         """
         return False
 

@@ -18,7 +18,7 @@ from kvctl.analysis.cluster_view.unreachable_links import (
 from kvctl.analysis.health.quorum_health import QuorumHealth, check_quorums, is_impaired
 from kvctl.analysis.health.quorum_summary import describe_sizes
 from kvctl.cli.context import Invocation
-from kvctl.cli.options import Keyspace
+from kvctl.cli.options import Keyspace, check_mutually_exclusive
 from kvctl.cli.registration import command
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
@@ -83,10 +83,10 @@ def status(
       kvctl status --check-quorum                     a supervisor's health check
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
-    exit_code_is_result = (check or check_quorum) and not watch
-    run.out.ignore_broken_pipe = exit_code_is_result
+    check_mutually_exclusive(watch=watch, check=check)
+    check_mutually_exclusive(watch=watch, check_quorum=check_quorum)
+    run.out.ignore_broken_pipe = check or check_quorum  # The exit code is the result.
     run.engine.inspect_keyspace(keyspace)
-    should_warn = watch and (check or check_quorum)
     while True:
         status = _poll(run)
         health = _check_quorums(run, status, is_check=check_quorum)
@@ -100,13 +100,6 @@ def status(
             if is_unhealthy and not run.out.is_json:
                 run.out.note(f"--check failed: {_describe_unhealthy(status)}")
             return ExitCode.NO if lacks_quorum or is_unhealthy else ExitCode.DONE
-        if should_warn:
-            run.out.warn(
-                "--watch runs until you press Ctrl-C, so a check cannot set the exit code",
-                hint="omit --watch to use --check or --check-quorum",
-            )
-            # Repeat the warning only if the next refresh erases it.
-            should_warn = run.out.is_terminal and run.out.format is OutputFormat.TABLE
         time.sleep(WATCH_INTERVAL_S)
 
 

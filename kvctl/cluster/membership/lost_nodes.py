@@ -98,6 +98,17 @@ def declare_lost(
     raise _no_consensus_error(names, timeout_s, rejection, by_force=by_force)
 
 
+def require_quorum(nodes: AdminClient, names: Sequence[str]) -> None:
+    """Raise `ContradictionError` if too few nodes would remain to vote that these ones are lost."""
+    responses = nodes.broadcast(CHANGES, [name for name in nodes.names if name not in names])
+    newest = newest_response(responses)
+    if newest is not None and not can_decide(voters(newest), responses):
+        raise ContradictionError(
+            f"too few nodes would remain to reach consensus on marking {', '.join(names)} as lost",
+            hint="start more nodes, or add --force to proceed without consensus",
+        )
+
+
 def _no_consensus_error(
     names: Sequence[str], timeout_s: float, rejection: str, *, by_force: bool
 ) -> WaitTimeoutError:

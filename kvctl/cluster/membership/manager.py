@@ -12,7 +12,12 @@ from kvctl.cluster.membership.cancel import opposite_change, roll_back
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.finalize import finalize_change, resume_change, undecided_joiners
 from kvctl.cluster.membership.local_deployment import LocalDeployment
-from kvctl.cluster.membership.lost_nodes import declare_lost, lost_member_hint, marked_lost_message
+from kvctl.cluster.membership.lost_nodes import (
+    declare_lost,
+    lost_member_hint,
+    marked_lost_message,
+    require_quorum,
+)
 from kvctl.cluster.membership.overruling import (
     among_members,
     check_overruling,
@@ -104,7 +109,7 @@ class Members:
             return changes_document(nodes.query_all(CHANGES, NoArguments()), nodes.names)
 
     def plan(self, wanted: MembershipChange) -> PlanAnswer:
-        """Return what a change would move, without starting it. Raises if the nodes reject it."""
+        """Return what a change would move, without starting it. Raises if it could not start."""
         with self._cluster.admin() as nodes:
             if overruling := find_overruling(self._cluster, nodes, wanted):
                 plan = overruling.plan(self._cluster, nodes)
@@ -112,6 +117,8 @@ class Members:
             else:
                 await_new_disks(self._cluster, nodes)
                 plan = plan_change(self._cluster, nodes, wanted.request())
+                if wanted.lost and not wanted.by_force:
+                    require_quorum(nodes, wanted.lost)
         return msgspec.structs.replace(plan, version=wanted.plan_version(plan.version))
 
     def cost(self, wanted: MembershipChange) -> DataLossEstimate:

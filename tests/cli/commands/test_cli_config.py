@@ -410,7 +410,9 @@ def test_check_derives_the_quorums_that_a_file_without_nodes_omits(kvctl: Comman
     assert (quorum["n"], quorum["r"], quorum["w"]) == (5, 3, 3)
 
 
-def test_check_warns_if_the_data_centers_override_the_replication_factor(kvctl: Command) -> None:
+def test_check_rejects_a_replication_factor_that_the_data_centers_contradict(
+    kvctl: Command,
+) -> None:
     nodes = "".join(f'[[nodes]]\nname = "n{i}"\ndc = "{dc}"\n' for i, dc in enumerate("aabb", 1))
     outcome = kvctl("config", "check", "-", stdin=f"[quorum]\nn = 3\n{nodes}".encode())
-    assert outcome.code == 0 and "using N=4 R=3 W=3" in outcome.stderr
+    assert outcome.code == 1 and "set it to 4" in outcome.stderr

@@ -218,16 +218,11 @@ def test_json_output_has_the_reasons_only_in_its_document(check: str) -> None:
     assert (result.code, result.stderr) == (1, "")
 
 
-@pytest.mark.parametrize(
-    ("options", "warnings"), [((), 0), (("--check",), 1), (("--check-quorum",), 1)]
-)
-def test_watch_warns_once_that_it_ignores_a_check(
-    monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...], warnings: int
-) -> None:
-    interrupted = Mock(sleep=Mock(side_effect=[None, InvalidRequestError("interrupted")]))
-    monkeypatch.setattr("kvctl.cli.commands.status.time", interrupted)
-    result = status(cluster(), "--watch", "-o", "plain", *options)
-    assert result.stderr.count("cannot set the exit code") == warnings
+@pytest.mark.parametrize("option", ["--check", "--check-quorum"])
+def test_watch_rejects_a_check(option: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kvctl.cli.commands.status.time", Mock(sleep=Mock(side_effect=EOFError)))
+    result = status(cluster(), "--watch", option)
+    assert (result.code, option in result.stderr) == (2, True)
 
 
 OUTAGE = UnavailableKeyspace(

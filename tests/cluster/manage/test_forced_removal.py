@@ -74,6 +74,16 @@ def test_up_resolves_a_removal_that_had_already_switched_reads(sh: Shell) -> Non
     sh("up; put order paid")
 
 
+def test_a_plan_needs_force_wherever_the_removal_does(sh: Shell) -> None:
+    sh("up -n 3; kill n1; node rm n1 --lost --plan; kill n2")
+    sh("node rm n1 n2 --lost --plan", code=2)
+    sh("node rm n1 n2 --lost --plan --force")
+    begin_and_die(sh, "node rm n1 n2 --lost --force")
+    sh("down; start n1 n2")
+    sh("node rm n3 --lost --plan", code=2)
+    sh("node rm n3 --lost --plan --force")
+
+
 def test_lock_is_granted_again_only_after_an_overruling(sh: Shell) -> None:
     sh("up -n 3 --linearizable lock/; kill n1 n2")
     begin_and_die(sh, "node rm n1 n2 --lost --force")

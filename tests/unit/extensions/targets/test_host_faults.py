@@ -34,11 +34,11 @@ from kvctl_node.storage.engine import SqliteStorageEngine
 CRASH_WHILE_WRITING = """
 import sys
 from pathlib import Path
-from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MachineFault
+from kvctl_node.protocol.host_fault import AFTER_COMMIT_CRASH_POINT, MachineFault
 from tests.unit.extensions.targets.test_host_faults import open_host, write
 host, engine = open_host(Path(sys.argv[1]))
 write(engine, 50)
-host.on_command(MachineFault(dies_at=AFTER_A_COMMIT), None)
+host.on_command(MachineFault(dies_at=AFTER_COMMIT_CRASH_POINT), None)
 write(engine, 1)
 """
 
