@@ -51,7 +51,13 @@ from kvctl.cluster.permissions import (
 from kvctl.cluster.processes.orphans import is_orphan
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, RegistryError
+from kvctl.cluster.state.process_registry import (
+    ClusterRun,
+    CorruptRegistryError,
+    NodeRun,
+    Registry,
+    RegistryError,
+)
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.registry import all_inventories, inventory_of
 from kvctl.engine.reports import DoctorFinding
@@ -123,7 +129,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
     try:
         registered = registry.read_all()
     except RegistryError as error:
-        if isinstance(error.__cause__, PermissionError):
+        if not isinstance(error, CorruptRegistryError):
             yield Diagnosis("inaccessible", str(registry.path), error.message, error.hint)
             return
         yield Diagnosis(

@@ -24,6 +24,7 @@ import logging
 import os
 import signal
 import sqlite3
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -32,7 +33,7 @@ import msgspec
 from sqlitedict import SqliteDict
 
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.errors import HomeError
+from kvctl.errors import HomeError, LockedError
 from kvctl.paths import make_private_directory
 from kvctl.paths.lock import StallDetector, hold_lock
 from kvctl.processes.discovery import ProcessIdentity
@@ -44,6 +45,8 @@ from kvctl_node.config.permissions import hint_if_denied, is_missing
 
 REGISTRY_NAME = "registry.sqlite"
 _TABLE = "run_state"
+_BUSY_POLL_S = 0.1
+"""How long SQLite waits for its own lock at a time. It does not handle signals meanwhile."""
 
 
 # sqlitedict's errors arrive as exceptions, so its log messages and tracebacks are redundant.
@@ -52,6 +55,10 @@ logging.getLogger("sqlitedict").setLevel(logging.CRITICAL + 1)
 
 class RegistryError(HomeError):
     """The registry cannot be read or written."""
+
+
+class CorruptRegistryError(RegistryError):
+    """The registry's content is unreadable, so the file must be rebuilt."""
 
 
 class NodeRun(msgspec.Struct, frozen=True):
@@ -156,12 +163,12 @@ class ClusterRun(msgspec.Struct, frozen=True):
 class Registry:
     """The run state of all clusters of one home directory.
 
-    Every access raises `LockedError` if the holder of the lock makes no progress. That is not a
-    `RegistryError`, because the file is intact and must not be rebuilt.
+    Every access raises `LockedError` if the holder of the lock makes no progress, or if another
+    program keeps the database locked. That is not a `RegistryError`, because the file is intact.
     """
 
     lock_wait_s = 10.0
-    """How long this process waits for a suspended holder of the lock, without `--timeout`."""
+    """How long this process waits for a suspended holder of a lock, without `--timeout`."""
 
     def __init__(self, home: Path) -> None:
         self._home = home
@@ -192,7 +199,7 @@ class Registry:
 
     def update(self, cluster: str, change: Callable[[ClusterRun], ClusterRun]) -> ClusterRun:
         """Apply `change` to a cluster's run state atomically. Raises `RegistryError`."""
-        with self._open() as table:
+        with self._open(writes=True) as table:
             stored = table.get(cluster)
             changed = change(stored or ClusterRun())
             if changed == stored:
@@ -209,7 +216,7 @@ class Registry:
         """Delete a cluster's run state. Raises `RegistryError`."""
         if is_missing(self.path):
             return
-        with self._open() as table:
+        with self._open(writes=True) as table:
             table.pop(cluster, None)
 
     def set_aside(self) -> None:
@@ -217,11 +224,11 @@ class Registry:
         self.path.replace(self.path.with_suffix(".unreadable"))
 
     @contextmanager
-    def _open(self) -> Iterator[SqliteDict]:
+    def _open(self, *, writes: bool = False) -> Iterator[SqliteDict]:
         make_private_directory(self._home)
         with self._lock():
             try:
-                _check_database(self.path)
+                _check_database(self.path, writes=writes, wait_s=self.lock_wait_s)
                 with SqliteDict(
                     str(self.path),
                     tablename=_TABLE,
@@ -252,31 +259,46 @@ class Registry:
         with defer_signals([signal.SIGTSTP]), lock:
             yield
 
-    def _unusable_error(self, error: Exception) -> RegistryError:
-        hint = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
+    def _unusable_error(self, error: Exception) -> RegistryError | LockedError:
+        problem = f"cannot use registry {self.path}: {error}"
+        rebuild = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
+        code = _result_code(error)
+        if code == sqlite3.SQLITE_BUSY:
+            return LockedError(problem, hint="close the program that has the file open, and retry")
         if isinstance(error, msgspec.ValidationError):
-            return RegistryError(
+            return CorruptRegistryError(
                 f"registry {self.path} is corrupt or was written by a kvctl release other than "
                 f"{VERSION}",
-                hint=f"use the newest kvctl release that has used this directory, or {hint}",
+                hint=f"use the newest kvctl release that has used this directory, or {rebuild}",
             )
-        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
-            hint = "free some disk space, then try again"
+        if code in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR):
+            return RegistryError(problem, hint="check your free disk space and quota, and retry")
         failed_path = Path(getattr(error, "filename", "") or self.path)
-        hint = hint_if_denied(error, failed_path) or hint
-        return RegistryError(f"cannot use registry {self.path}: {error}", hint=hint)
+        if denied := hint_if_denied(error, failed_path):
+            return RegistryError(problem, hint=denied)
+        return CorruptRegistryError(problem, hint=rebuild)
 
 
-def _check_database(path: Path) -> None:
-    """Raise `sqlite3.Error` if the file is not a database.
+def _result_code(error: Exception) -> int:
+    """Return the primary result code of an SQLite error, or 0 for any other error."""
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF
+
+
+def _check_database(path: Path, *, writes: bool, wait_s: float) -> None:
+    """Raise `sqlite3.Error` if the file is not a database, or stays locked for `wait_s`.
 
     A missing file is created with mode 0600.
     """
     os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
     with suppress(FileNotFoundError):  # SQLite reports a read-only journal as an I/O error.
         os.close(os.open(f"{path}-journal", os.O_RDWR))
-    connection = sqlite3.connect(path)
-    try:
-        connection.execute("PRAGMA schema_version").fetchone()
-    finally:
-        connection.close()
+    deadline_s = time.monotonic() + wait_s
+    with closing(sqlite3.connect(path, timeout=_BUSY_POLL_S)) as connection:
+        while True:
+            try:
+                # Even another program's read transaction would make a commit fail.
+                connection.execute("BEGIN EXCLUSIVE" if writes else "PRAGMA schema_version")
+                return
+            except sqlite3.OperationalError as error:
+                if _result_code(error) != sqlite3.SQLITE_BUSY or time.monotonic() >= deadline_s:
+                    raise

@@ -5,13 +5,15 @@ from __future__ import annotations
 import sqlite3
 import stat
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from kvctl import Home
 from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, RegistryError
-from kvctl.errors import exit_code_of
+from kvctl.errors import LockedError, exit_code_of
 from kvctl.processes.supervisor import ScheduledAction
 
 RUN = ClusterRun(
@@ -101,3 +103,48 @@ def test_entry_from_another_release_is_reported_without_field_names(tmp_path: Pa
     with pytest.raises(RegistryError, match="a kvctl release other than") as caught:
         registry.read("shop")
     assert "faults" not in caught.value.message
+
+
+@pytest.mark.parametrize("statement", ["BEGIN EXCLUSIVE", "BEGIN; SELECT * FROM run_state"])
+def test_a_database_that_another_program_holds_is_locked_and_not_corrupt(
+    statement: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Registry, "lock_wait_s", 0.01)
+    registry = Registry(tmp_path)
+    registry.update("shop", lambda _: RUN)
+    with closing(sqlite3.connect(registry.path, isolation_level=None)) as other:
+        other.executescript(statement)
+        with pytest.raises(LockedError):
+            registry.update("shop", lambda _: ClusterRun())
+    assert registry.read("shop") == RUN
+
+
+def test_doctor_does_not_move_a_locked_registry_aside(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Registry, "lock_wait_s", 0.01)
+    registry = Registry(tmp_path)
+    registry.update("shop", lambda _: RUN)
+    with closing(sqlite3.connect(registry.path, isolation_level=None)) as other:
+        other.execute("BEGIN EXCLUSIVE")
+        with pytest.raises(LockedError):
+            Home(tmp_path).doctor(fix=True)
+    assert registry.read("shop") == RUN
+
+
+@pytest.mark.slow
+def test_an_update_waits_until_another_program_releases_the_database(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    registry = Registry(tmp_path)
+    registry.update("shop", lambda _: RUN)
+    with closing(sqlite3.connect(registry.path, isolation_level=None)) as other:
+        other.execute("BEGIN EXCLUSIVE")
+
+        def release_when_busy(error: Exception) -> int:
+            other.rollback()
+            return error.sqlite_errorcode
+
+        monkeypatch.setattr("kvctl.cluster.state.process_registry._result_code", release_when_busy)
+        registry.update("shop", lambda _: ClusterRun())
+    assert registry.read("shop") == ClusterRun()
