@@ -15,6 +15,7 @@ from kvctl_node.config.sections import (
     StorageConfig,
     TimingConfig,
     TracingConfig,
+    check_integers,
 )
 from kvctl_node.errors import ConfigError
 
@@ -172,6 +173,8 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 "`partitions` (the number of token ranges) must be a power of two between 8 and "
                 f"{PARTITIONS_MAX}, not {self.partitions}"
             )
+        for section in ("storage", "limits", "timing", "repair", "tracing", "autoscale"):
+            check_integers(section, getattr(self, section))
         self.storage.validate()
         self.limits.validate(self.quorum.n)
         self.timing.validate()

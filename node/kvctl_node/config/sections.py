@@ -15,6 +15,12 @@ PARTITION_SIDES_MAX = 16
 """Maximum number of sides of a network partition whose full-size records can be merged later."""
 PARTITION_SIDES_MIN = 3
 """A configuration is rejected if a frame cannot hold the merged records of this many sides."""
+C_INT_MAX = 2**31 - 1
+"""Maximum value of a ZeroMQ socket option."""
+LINK_SILENCE_FACTOR = 3
+"""A link's TCP user timeout, as a multiple of `timing.link_dead_after_ms`."""
+BLOOM_BITS_MAX = 1024
+_INTEGER_MAX = 2**63 - 1
 
 
 class QuorumMode(IntEnum):
@@ -40,6 +46,21 @@ def _check_minimum(section: str, config: msgspec.Struct, minimum: int, *names: s
     for name in names:
         if getattr(config, name) < minimum:
             raise ConfigError(f"{section}.{name} must be at least {minimum}")
+
+
+def _check_maximum(section: str, config: msgspec.Struct, maximum: int, *names: str) -> None:
+    """Raise `ConfigError` if any of the named fields is greater than `maximum`."""
+    for name in names:
+        if getattr(config, name) > maximum:
+            raise ConfigError(f"{section}.{name} must be at most {maximum}")
+
+
+def check_integers(section: str, config: msgspec.Struct) -> None:
+    """Raise `ConfigError` if a field exceeds the 64-bit integers of SQLite and MessagePack."""
+    for name, value in msgspec.structs.asdict(config).items():
+        if isinstance(value, int):
+            _check_maximum(section, config, _INTEGER_MAX, name)
+            _check_minimum(section, config, -_INTEGER_MAX, name)
 
 
 class QuorumConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -121,6 +142,7 @@ class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         _check_minimum("storage", self, 2, "compaction_fanout")
         _check_minimum("storage", self, 1, "frozen_memtables_max", "bloom_bits_per_key")
         _check_minimum("storage", self, 0, "disk_reserve_bytes", "database_bytes_max")
+        _check_maximum("storage", self, BLOOM_BITS_MAX, "bloom_bits_per_key")
 
 
 RECORD_OVERHEAD_BYTES = 64 * 1024
@@ -190,6 +212,7 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         _check_minimum(
             "limits", self, 1, *(name for name in self.__struct_fields__ if name != may_be_zero)
         )
+        _check_maximum("limits", self, C_INT_MAX, "frames_queued_max")
         if PARTITION_SIDES_MIN * self.record_bytes_max + RECORD_OVERHEAD_BYTES > FRAME_BYTES_MAX:
             raise ConfigError(
                 "limits.value_bytes_max or limits.frame_bytes_max is too large: "
@@ -256,6 +279,7 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Raise `ConfigError` if the intervals are out of range or inconsistent."""
         timers = ("gossip_interval_ms", "replica_timeout_ms", "retry_window_ms")
         _check_minimum("timing", self, 1, *timers)
+        _check_maximum("timing", self, C_INT_MAX // LINK_SILENCE_FACTOR, "link_dead_after_ms")
         if self.link_dead_after_ms < 2 * self.gossip_interval_ms:
             raise ConfigError(
                 "timing.link_dead_after_ms must be at least twice timing.gossip_interval_ms"
@@ -353,9 +377,7 @@ class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Raise `ConfigError` if a value is out of range or the thresholds could cause flapping."""
         _check_minimum("autoscale", self, 1, "min", "ops_per_s", "speedup")
         _check_minimum("autoscale", self, 0, "disk_bytes", "host_cpu_max")
-        for name in ("speedup", "host_cpu_max"):
-            if getattr(self, name) > 100:
-                raise ConfigError(f"autoscale.{name} must be at most 100")
+        _check_maximum("autoscale", self, 100, "speedup", "host_cpu_max")
         if self.max < self.min:
             raise ConfigError(
                 f"autoscale.max must be at least autoscale.min={self.min}, not {self.max}"

@@ -279,6 +279,13 @@ def translate_error(
             f"ran out of disk space while {activity}",
             hint="free some disk space, then restart the node; no acknowledged writes were lost",
         )
+    if code in (sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_FSYNC):
+        # SQLite does not tell an exceeded quota or file size limit from a failing disk.
+        return StorageError(
+            f"cannot write to the disk while {activity}: {error}",
+            hint="check the free disk space, your disk quota and `ulimit -f`, then restart the "
+            "node; no acknowledged writes were lost",
+        )
     if primary in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or isinstance(
         error, UnicodeDecodeError
     ):

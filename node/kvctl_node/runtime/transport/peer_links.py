@@ -25,6 +25,7 @@ from pathlib import Path
 import zmq
 
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.sections import LINK_SILENCE_FACTOR
 from kvctl_node.errors import ConfigError
 from kvctl_node.ports import Instant
 from kvctl_node.runtime.curve_keys import CurveKey, key_path, load_public_key
@@ -35,8 +36,6 @@ from kvctl_node.topology.addresses import AddressBook
 
 RETRY_FIRST_S, RETRY_MAX_S = 0.1, 1.0
 """The shortest and the longest interval between attempts to connect to a peer."""
-LINK_SILENCE_FACTOR = 3
-"""The TCP user timeout, as a multiple of `timing.link_dead_after_ms`."""
 _PORT_PROBE_TIMEOUT_S = 0.005
 
 _UP = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)

@@ -50,6 +50,8 @@ CREATE TABLE blocks (
     records  BLOB NOT NULL
 );
 """
+_VARIABLES_MAX = 996
+"""Variables per INSERT, at four for each block. SQLite before 3.32 allows only 999."""
 
 
 class SegmentSpan(NamedTuple):
@@ -100,10 +102,11 @@ class _BlockWriter:
             header, records = encode_block(next_sort_key, sort_keys[start:end], payloads[start:end])
             values += (sort_keys[start], header_checksum(self._table_id, header), header, records)
             start = end
-        if values:
-            rows = ",".join(("(?,?,?,?)",) * len(ends))
-            self._database.execute(f"INSERT INTO blocks ({COLUMNS}) VALUES {rows}", values)
-            del sort_keys[:start], payloads[:start]
+        for offset in range(0, len(values), _VARIABLES_MAX):
+            chunk = values[offset : offset + _VARIABLES_MAX]
+            rows = ",".join(("(?,?,?,?)",) * (len(chunk) // 4))
+            self._database.execute(f"INSERT INTO blocks ({COLUMNS}) VALUES {rows}", chunk)
+        del sort_keys[:start], payloads[:start]
 
 
 def build_table(

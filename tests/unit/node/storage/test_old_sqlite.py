@@ -1,4 +1,4 @@
-"""Tests for running on an SQLite version that does not support STRICT tables."""
+"""Tests for running on an SQLite version that has no STRICT tables, or few variables."""
 
 from __future__ import annotations
 
@@ -13,6 +13,9 @@ from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.migrations.runner import run_migration
 from kvctl_node.storage.sqlite_database import translate_open_error
+from kvctl_node.storage.sstable.block import encode_sort_keys
+from kvctl_node.storage.sstable.bloom_filter import BloomFilter
+from kvctl_node.storage.sstable.writer import SegmentSpan, build_table
 from tests.old_formats.stores import unpack
 
 
@@ -41,3 +44,22 @@ def test_strict_tables_on_old_sqlite_give_version_error_not_corruption(tmp_path:
     assert isinstance(error, DataDirectoryError)
     assert "requires SQLite 3.37 or later" in error.message
     assert "the Python interpreter uses SQLite 3.34.0" in error.message
+
+
+def test_a_large_batch_is_written_with_at_most_999_variables(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connect = sqlite3.connect
+
+    def connect_with_limit(*arguments, **options) -> sqlite3.Connection:
+        connection = connect(*arguments, **options)
+        connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 999)
+        return connection
+
+    monkeypatch.setattr(sqlite3, "connect", connect_with_limit)
+    keys = [b"key-%03d" % number for number in range(600)]
+    batch = encode_sort_keys(0, keys), [bytes(4000)] * len(keys)  # one block for each key
+    bloom, span = BloomFilter.for_keys(len(keys), 8), SegmentSpan(1, 1, 1)
+    table = build_table(tmp_path, 1, span, [batch], bloom, job_name="flush", on_step=lambda _: None)
+    with closing(connect(table.path)) as database:
+        assert database.execute("SELECT count(*) FROM blocks").fetchone() == (len(keys),)
