@@ -88,11 +88,12 @@ _ERRORS: Final = {
     412: "A precondition, or the causal context of a linearizable key, does not match. The "
     "request was not applied.",
     413: "The key, value or headers are too large. The request was not applied.",
+    414: "The URL is too long. The request was not applied.",
     415: "The body has an unsupported content or transfer encoding. The write was not applied.",
     503: "Too few nodes are reachable, or a limit was reached. The request was not applied.",
     504: "The outcome is unknown: the write may have been applied, or may be applied later.",
 }
-_COMMON_ERRORS: Final = (400, 401, 403, 413, 503)
+_COMMON_ERRORS: Final = (400, 401, 403, 413, 414, 503)
 
 
 def describe_api(config: ClusterConfig, *, requires_token: bool) -> Json:

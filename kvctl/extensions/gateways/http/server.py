@@ -328,8 +328,10 @@ class _Connection(web.RequestHandler):
     ) -> web.StreamResponse:
         """Respond to a malformed request or an unexpected exception, and close the connection."""
         error: StoreError
-        if isinstance(exc, LineTooLong):
-            error = TooLargeError("the URL or a header is too long")
+        if isinstance(exc, LineTooLong) and exc.args[1] == self.max_line_size:
+            error = HttpError(414, TooLargeError.kind, "the URL is too long")
+        elif isinstance(exc, LineTooLong):
+            error = TooLargeError("a header is too long")
         elif status < 500:
             reason = (message or "").partition("\n")[0].rstrip(": ")
             error = InvalidRequestError(f"malformed HTTP request: {reason}")

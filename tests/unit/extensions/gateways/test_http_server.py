@@ -200,6 +200,7 @@ def test_web_pages_and_wrong_tokens_are_rejected(
         ("PUT /kv/a", {"Content_Encoding": "gzip"}, 415),
         ("PUT /kv/a", {"Content_Length": str(VALUE_BYTES_MAX + 1)}, 413),
         ("PUT /kv/a", {"X_Kvctl_Context": "x" * (HEADER_BYTES_MAX + 1)}, 413),
+        pytest.param("PUT /kv/a?w=" + "1" * 2 * HEADER_BYTES_MAX, {}, 414, id="long-url"),
         ("DELETE /kv/a", {"If_Match": '"1"'}, 400),
         ("PUT /kv/lin", {"If_Match": "1"}, 400),
         ("PUT /kv/lin", {"If_Match": '"1" "2"'}, 400),
