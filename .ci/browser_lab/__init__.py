@@ -16,7 +16,7 @@ from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 SOURCE = ROOT / "kvctl/extensions/lab/browser"
-REQUIREMENTS = ("msgspec", "textual")
+REQUIREMENTS = ("msgspec", "snowballstemmer", "textual")
 VENDORED = {
     # Some servers do not know the media type of `.mjs`, and browsers then refuse the module.
     "xterm.js": "@xterm/xterm/lib/xterm.mjs",

@@ -31,7 +31,7 @@ UNUSED = re.compile(
     | (bin|_pyrepl|dbm|multiprocessing|pydoc_data|unittest|wsgiref|xml|xmlrpc)/
     | (_pydatetime|_pydecimal|_pyio|doctest|imaplib|mailbox|pdb|pickletools|pydoc)\.py
     | encodings/(cp(?!437)|mac_|iso)
-    | .*\.dist-info/(?!.*LICENSE)
+    | .*\.dist-info/(?!.*(LICENSE|COPYING))
     | .*(\.pyi$|__pycache__)
     """,
     re.VERBOSE,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterable
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec import UNSET
 
@@ -82,7 +82,7 @@ def new_fault(
     """Return a fault with the given effect that starts now. Raises `InvalidRequestError`."""
     if options.first and options.loss == 1 and any(CLIENT in link for link in links):
         options = options._replace(drop=True, loss=0.0)  # A stream has no random loss.
-    effect = options._asdict() | {"nodes": nodes}
+    effect: dict[str, Any] = options._asdict() | {"nodes": nodes}
     effect |= {name: effect[name] or UNSET for name in ("reset", "hidden", "nodes", *HOST_EFFECTS)}
     for_s = effect.pop("for_s")
     now_ms = time.time_ns() // 1_000_000

@@ -6,14 +6,8 @@
     ...
     # EOF
 
-The samples of a metric are contiguous, counter samples end in `_total`, and a metric's unit is the
-last part of its name. The older Prometheus format has the same samples, but it has no units or
-statesets and declares a counter with its `_total` suffix. Its parsers reject the entire response if
-they encounter an unknown type. Sources: the OpenMetrics 1.0 specification, and Prometheus's
-"Exposition formats", version 0.0.4.
-
-The prometheus-client package also writes these formats, but importing it would slow down every run
-of `kvctl metrics`, and it would replace only the last part of this file.
+The prometheus-client package writes both formats. The older Prometheus format has the same samples,
+but no units or statesets.
 """
 
 from __future__ import annotations
@@ -22,6 +16,10 @@ from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
 from operator import attrgetter
 from typing import NamedTuple
+
+from prometheus_client import Metric as MetricFamily
+from prometheus_client import generate_latest
+from prometheus_client.openmetrics import exposition as openmetrics
 
 from kvctl.engine.reports import NODE_STATES, ClusterStatus, NodeStatus
 from kvctl_node.membership.pace import LATE_LABELS
@@ -244,21 +242,24 @@ CLUSTER_METRICS = {
 
 def format_metrics(status: ClusterStatus, text_format: TextFormat = TextFormat.OPEN_METRICS) -> str:
     """Return all metrics of a cluster as text, with the `# EOF` marker if the format needs it."""
-    is_open_metrics = text_format is TextFormat.OPEN_METRICS
-    lines: list[str] = []
+    families = []
     for name, kind, help_text, samples in _metric_families(status):
-        sample_name = f"{name}_total" if kind == COUNTER else name
-        if is_open_metrics:
-            unit = [f"# UNIT {name} ratio"] if name.endswith("_ratio") else []
-            lines += [f"# TYPE {name} {kind}", *unit, f"# HELP {name} {help_text}"]
-        else:
-            legacy_kind = GAUGE if kind == STATESET else kind
-            lines += [f"# HELP {sample_name} {help_text}", f"# TYPE {sample_name} {legacy_kind}"]
+        family = MetricFamily(name, help_text, kind, "ratio" if name.endswith("_ratio") else "")
         for labels, value in samples:
-            lines += _sample_lines(sample_name, (("cluster", status.cluster), *labels), value)
-    if is_open_metrics:
-        lines.append("# EOF")
-    return "\n".join(lines) + "\n"
+            _add_samples(family, {"cluster": status.cluster, **dict(labels)}, value)
+        families.append(family)
+    is_open_metrics = text_format is TextFormat.OPEN_METRICS
+    encode = openmetrics.generate_latest if is_open_metrics else generate_latest
+    return encode(_Families(families)).decode()
+
+
+class _Families(NamedTuple):
+    """A collector that returns fixed metrics."""
+
+    families: list[MetricFamily]
+
+    def collect(self) -> list[MetricFamily]:
+        return self.families
 
 
 def _metric_families(
@@ -300,24 +301,12 @@ def _metric_families(
             yield metric.name, metric.kind, metric.help, samples
 
 
-def _sample_lines(name: str, labels: Labels, value: Value) -> Iterator[str]:
+def _add_samples(family: MetricFamily, labels: dict[str, str], value: Value) -> None:
+    name = family.name
     if not isinstance(value, Histogram):
-        yield _sample_line(name, labels, value)
+        family.add_sample(f"{name}_total" if family.type == COUNTER else name, labels, value)
         return
     for bound, count in (*value.buckets.items(), ("+Inf", value.observations)):
-        yield _sample_line(f"{name}_bucket", (*labels, ("le", str(bound))), count)
-    yield _sample_line(f"{name}_count", labels, value.observations)
-    yield _sample_line(f"{name}_sum", labels, value.total)
-
-
-def _sample_line(name: str, labels: Labels, value: float) -> str:
-    text = ",".join(f'{label}="{_escape(label_value)}"' for label, label_value in labels)
-    return f"{name}{{{text}}} {_format_number(value)}"
-
-
-def _escape(value: str) -> str:
-    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
-
-
-def _format_number(value: float) -> str:
-    return str(int(value)) if value == int(value) else repr(value)
+        family.add_sample(f"{name}_bucket", {**labels, "le": str(bound)}, count)
+    family.add_sample(f"{name}_count", labels, value.observations)
+    family.add_sample(f"{name}_sum", labels, value.total)

@@ -15,7 +15,7 @@ from pathlib import Path
 from kvctl.text.escaping import shell_join
 
 EXTRAS = {
-    "web": ("textual-serve>=1.1,<2",),
+    "web": ("textual-serve>=1.1.3,<2",),
     "http": ("aiohttp>=3.14.5,<4",),
     "lua": ("lupa>=2.8,<3",),
     "report": ("jinja2>=3.1,<4", "matplotlib>=3.9,<4", "numpy>=1.26,<3"),

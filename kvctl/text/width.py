@@ -15,7 +15,7 @@ width-stable text, is exactly `cell_width` cells wide:
 Except for `clip`, the other functions in this module expect width-stable text. They never separate
 a combining mark from its base character.
 
-Source of the widths: Unicode Standard Annex #11, East Asian Width.
+The widths come from Rich, which also lays out the dashboard.
 """
 
 from __future__ import annotations
@@ -46,8 +46,6 @@ _UNSTABLE_RANGES = (
     (0x1F3FB, 0x1F3FF),  # skin tones
     (0xE0100, 0xE01EF),
 )
-_JAMO = ((0x1161, 0x11FF), (0xD7B0, 0xD7FB))
-"""Hangul vowels and final consonants, which combine with the preceding syllable."""
 
 
 def stabilize_width(text: str) -> str:
@@ -75,7 +73,9 @@ def cell_width(text: str) -> int:
     """Return the number of terminal cells that width-stable text occupies."""
     if text.isascii():
         return len(text)
-    return sum(_character_width(character) or 0 for character in text)
+    from rich.cells import cell_len  # noqa: PLC0415 - ASCII output must not load Rich
+
+    return cell_len(text)
 
 
 def truncate(text: str, width: int, mark: str = "~") -> str:
@@ -155,13 +155,8 @@ def _character_width(character: str) -> int | None:
     """Return a character's width: 0 if it is combining, or None if terminals disagree."""
     if not character.isprintable():
         return None
-    code, category = ord(character), unicodedata.category(character)
-    if category == "Mc" or _is_in_ranges(code, _UNSTABLE_RANGES):
+    code = ord(character)
+    is_listed = any(first <= code <= last for first, last in _UNSTABLE_RANGES)
+    if is_listed or unicodedata.category(character) == "Mc":
         return None
-    if category in ("Mn", "Me") or _is_in_ranges(code, _JAMO):
-        return 0
-    return 2 if unicodedata.east_asian_width(character) in "WF" else 1
-
-
-def _is_in_ranges(code: int, ranges: tuple[tuple[int, int], ...]) -> bool:
-    return any(first <= code <= last for first, last in ranges)
+    return cell_width(character)

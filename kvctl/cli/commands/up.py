@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from msgspec import Struct
 from msgspec.structs import asdict
@@ -171,17 +171,17 @@ def _to_up_options(run: Invocation, options: ClusterOptions) -> UpOptions:
     """
     has_dcs = "=" in options.replicas
     file = read_config_file(options.config) if options.config else None
+    parsed: dict[str, Any] = {
+        "replicas": _REPLICAS.parse([options.replicas])
+        if options.replicas and not has_dcs
+        else None,
+        "config": file.config if file else None,
+        "ephemeral": options.ephemeral or None,
+        "linearizable": tuple(options.linearizable),
+        "settings": split_settings(options.settings),
+    }
     return UpOptions(
-        **asdict(options)
-        | {
-            "replicas": _REPLICAS.parse([options.replicas])
-            if options.replicas and not has_dcs
-            else None,
-            "config": file.config if file else None,
-            "ephemeral": options.ephemeral or None,
-            "linearizable": tuple(options.linearizable),
-            "settings": split_settings(options.settings),
-        },
+        **asdict(options) | parsed,
         dc_replicas=_DC_REPLICAS.parse([options.replicas]) if has_dcs else {},
         config_settings=setting_names(file.written()) if file else None,
     )

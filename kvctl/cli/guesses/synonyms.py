@@ -17,7 +17,8 @@ COMMAND_SYNONYMS = {
     # Clusters and nodes
     "up": "create init initialize launch deploy setup provision new serve server spawn boot",
     "down": "destroy teardown shutdown terminate halt quit exit purge nuke",
-    "status": "state info health healthy healthcheck overview summary alive uptime topology nodes",
+    "status": "stat state info health healthy healthcheck overview summary alive uptime "
+    "topology nodes",
     "dashboard": "tui ui gui web visualize viz graph monitor console",
     "ls": "list",
     "cluster": "database db everything",

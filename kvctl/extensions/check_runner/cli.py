@@ -16,7 +16,7 @@ from pathlib import Path
 from random import SystemRandom
 from shlex import quote
 from types import FrameType
-from typing import Annotated
+from typing import Annotated, Any
 
 from msgspec import Struct
 from msgspec.structs import asdict
@@ -210,7 +210,7 @@ def _build_plan(
     if workload:
         get_workload(workload)  # Never announce an unknown name. It may be a URL with a password.
     default_faults = tuple(FaultKind) if new.linearizable else DEFAULT_FAULTS
-    resolved = {
+    resolved: dict[str, Any] = {
         "workload": workload or default_workload(linearizable=new.linearizable),
         "seed": SystemRandom().getrandbits(32) if new.seed is None else new.seed,
         "faults": parse_fault_kinds(new.faults or (default_faults if is_temporary else ())),

@@ -14,11 +14,11 @@ Other tools do not distinguish a line break from wrapping, so their multi-line r
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
+from kvctl.text.width import cell_width
 from kvctl.transfer.formats.csv_layout import DELIMITERS, SEARCHED_LINES_MAX
 from kvctl.transfer.formats.quoting import encoding_error
 from kvctl.transfer.formats.reader_types import CHARS_MAX, Line, ReadOptions, Row
@@ -166,10 +166,10 @@ def _by_cell(text: str) -> list[str]:
     """Return the text in each terminal cell. The second cell of a wide character is empty."""
     columns: list[str] = []
     for character in text:
-        is_mark = unicodedata.category(character) in ("Mn", "Me", "Cf")
-        if is_mark and columns and len(columns[-1]) < _CELL_CHARS_MAX:
+        cells = cell_width(character)
+        if cells == 0 and columns and len(columns[-1]) < _CELL_CHARS_MAX:
             columns[-1] += character
-        elif unicodedata.east_asian_width(character) in "WF":
+        elif cells == 2:
             columns += (character, "")
         else:
             columns.append(character)

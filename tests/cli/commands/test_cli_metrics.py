@@ -109,8 +109,8 @@ def test_unknown_pace_has_no_sample() -> None:
         r'(?m)^kvctl_(\w+_late|peer_round\w+){.*"(n\d)"} (.*)', format_metrics(STATUS)
     )
     assert samples == [
-        ("node_late", "n3", "0"),
-        ("peer_late", "n3", "1"),
+        ("node_late", "n3", "0.0"),
+        ("peer_late", "n3", "1.0"),
         ("peer_round_trip_seconds", "n3", "1.4"),
     ]
 
@@ -138,9 +138,9 @@ def test_requests_are_exported_by_outcome_with_cumulative_latency_buckets() -> N
     assert ("scan", "rejected", "0") in outcomes
     used = [sample for sample in outcomes if sample[2] != "0"]
     assert used == [("put", "ok", "10"), ("put", "rejected", "5"), ("put", "unknown", "2")]
-    buckets = dict(re.findall(r'"put",le="(.*)"} (\d+)', text))
+    buckets = dict(re.findall(r'le="(.*?)".*"put"} (\d+)', text))
     assert [buckets[le] for le in ("0.0001", "0.0002", "10.0", "+Inf")] == ["1", "6", "6", "10"]
-    assert re.findall(r'_(count|sum){.*"put"} (.*)', text) == [("count", "10"), ("sum", "50.5")]
+    assert re.findall(r'_(count|sum){.*"put"} (.*)', text) == [("count", "10.0"), ("sum", "50.5")]
 
 
 @pytest.mark.parametrize(("fields", "is_known"), [({}, False), ({"requests": {}}, True)])
@@ -193,7 +193,9 @@ def test_the_state_panel_counts_the_nodes_that_are_up_and_names_the_others(kvctl
 def test_a_node_that_serves_no_requests_does_not_accept_writes(fields: dict[str, object]) -> None:
     node = node_status("n1", "up", snapshot=msgspec.structs.replace(SNAPSHOT, **fields))
     text = format_metrics(msgspec.structs.replace(STATUS, nodes=(node,)))
-    assert re.findall(r"^kvctl_accepts_writes\{.*\} (.*)", text, re.M) == ["0" if fields else "1"]
+    assert re.findall(r"^kvctl_accepts_writes\{.*\} (.*)", text, re.M) == [
+        "0.0" if fields else "1.0"
+    ]
 
 
 def test_alert_rules_refer_to_existing_metrics(kvctl: Command) -> None:

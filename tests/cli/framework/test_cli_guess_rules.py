@@ -14,7 +14,7 @@ import pytest
 from tests.cli.cli_run import Command
 
 SPELLINGS = """
-stat                        did you mean `status` or `start`?
+stat                        did you mean `status`?
 wat                         did you mean `wait` or `watch`?
 hel                         did you mean `help` or `heal`?
 UP x                        did you mean `up`?
@@ -129,7 +129,7 @@ autoscale n1 stop           use one of: on, off, ...; run `kvctl autoscale --hel
 autoscale disable           did you mean `autoscale off`?
 set k v                     run `kvctl put KEY VALUE` to store a value, or `kvctl set add KEY...
 set show                    run `kvctl put KEY VALUE` to store a value, or `kvctl set add KEY...
-completion instal           did you mean `install`?
+completion instll           did you mean `install`?
 node node-1 stop            did you mean `stop`?
 """
 """Unknown commands of a group."""
