@@ -54,12 +54,10 @@ def _split_key_event(event: re.Match[str]) -> str:
 
 @contextmanager
 def use_terminal_encoding() -> Iterator[None]:
-    """Make Textual read and write the terminal's encoding, and survive any input."""
+    """Make Textual read the terminal's encoding, and survive any input."""
     from textual.drivers import linux_driver  # noqa: PLC0415 - not in a browser
 
     encoding = limited_encoding(sys.__stderr__)
-    if encoding and sys.__stderr__ is not None:
-        sys.__stderr__.reconfigure(encoding=encoding, errors=sys.__stderr__.errors)
     # The driver's input thread creates a strict UTF-8 decoder, and offers no hook to replace it.
     names = vars(linux_driver)
     names["getincrementaldecoder"] = lambda _: partial(InputDecoder, encoding or UTF8)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import codecs
 import io
-import locale
 import os
 from contextlib import suppress
 from typing import TextIO
@@ -37,15 +36,8 @@ def terminal_width(stream: TextIO) -> int:
 
 
 def limited_encoding(stream: TextIO | None) -> str | None:
-    """Return the encoding of a terminal that may be unable to show Unicode symbols, or None.
-
-    In the C locale, which says nothing about the terminal, this is Python's choice, usually UTF-8.
-    """
+    """Return the encoding of a terminal that may be unable to show Unicode symbols, or None."""
     if stream is None or not stream.isatty():
         return None
-    of_locale, of_stream = (
-        codecs.lookup(name).name for name in (locale.getencoding(), stream.encoding)
-    )
-    if of_locale == of_stream == UTF8:
-        return None
-    return of_stream if of_locale in (UTF8, "ascii") else of_locale
+    encoding = codecs.lookup(stream.encoding).name
+    return None if encoding == UTF8 else encoding

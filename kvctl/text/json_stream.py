@@ -9,8 +9,8 @@
      {"key":"b","value":"2"},]
 
 Commas and brackets between objects are ignored. Objects are read one at a time, so memory use is
-bounded by the largest object. CRLF line endings, byte order marks from concatenated files, UTF-16
-and UTF-32 are all accepted.
+bounded by the largest object. The stream is UTF-8, and may have CRLF line endings and the byte
+order marks of concatenated files.
 
 **A malformed object does not affect the objects after it.** An object normally ends at its closing
 brace. If that brace is missing, the object ends at the next line that opens a brace at the same
@@ -25,16 +25,14 @@ Otherwise, the rest of its line is skipped.
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterator
 from functools import partial
-from itertools import chain
 from typing import IO
 
 import msgspec
 
-from kvctl_node.config.parsing import DECODE_ERRORS, detect_text_encoding, repair_json
+from kvctl_node.config.parsing import DECODE_ERRORS, repair_json
 
 CHUNK_BYTES_MAX = 16 * 1024 * 1024
 """The maximum number of bytes of a line to read in one call."""
@@ -68,13 +66,10 @@ def split_json_stream(
     A fragment longer than `bytes_max` is yielded with None in place of its bytes. An object that is
     almost valid JSON is repaired with `repair_json`. If `require_complete` is true and the stream
     ends between the objects of an array, the last fragment is `UNCLOSED`.
-
-    Raises `ForeignEncodingError` if the stream is not text, and `UnicodeDecodeError` if it is
-    invalid UTF-16 or UTF-32.
     """
     buffer = _FragmentBuffer(bytes_max)
     line = 1
-    for chunk in _read_chunks(stream, min(CHUNK_BYTES_MAX, bytes_max + 1)):
+    for chunk in iter(partial(stream.readline, min(CHUNK_BYTES_MAX, bytes_max + 1)), b""):
         if buffer.is_empty and chunk.startswith(b"{") and _is_valid_json(chunk):
             yield line, chunk
         else:
@@ -84,19 +79,6 @@ def split_json_stream(
     yield from buffer.take_fragments(is_end=True)
     if require_complete and buffer.open_arrays:
         yield buffer.first_array_line, UNCLOSED
-
-
-def _read_chunks(stream: IO[bytes], bytes_max: int) -> Iterator[bytes]:
-    """Yield the stream's lines as UTF-8, splitting long lines into chunks.
-
-    A line terminator may arrive at the start of the next chunk.
-    """
-    first = stream.readline(bytes_max)
-    encoding = detect_text_encoding(first[:8])
-    chunks = chain([first], iter(partial(stream.readline, bytes_max), b""))
-    if not encoding:
-        return chunks
-    return (text.encode() for text in codecs.iterdecode(chunks, encoding))
 
 
 def _is_valid_json(text: bytes) -> bool:

@@ -24,7 +24,7 @@ SOURCE_ROOTS = (ROOT, ROOT / "node")
 PURE_MODULES = (
     *("__future__", "abc", "base64", "binascii", "bisect", "collections", "dataclasses", "difflib"),
     *("enum", "fractions", "functools", "hashlib", "heapq", "itertools", "math", "mmh3", "msgspec"),
-    *("operator", "re", "struct", "types", "typing"),
+    *("codecs", "json", "operator", "re", "struct", "types", "typing"),
 )
 """The only libraries that the protocol core may use: none reads a clock or performs I/O."""
 IO_BUILTINS = {"open", "print", "input", "__import__"}

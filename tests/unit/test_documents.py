@@ -24,9 +24,7 @@ from kvctl_node.config.loader import load_config
 from kvctl_node.config.node_layout import EXIT_FILE, read_exit_record
 from kvctl_node.config.parsing import (
     DECODE_ERRORS,
-    ForeignEncodingError,
     describe_decode_error,
-    detect_encoding,
     has_lone_surrogate,
     normalize_text,
     repair_json,
@@ -133,7 +131,7 @@ def test_deeply_nested_context_token_is_rejected() -> None:
             decode(context)
 
 
-@pytest.mark.parametrize("text", ["", "{}", "a = 1", "größe", "[[nodes]]", "\n\n", "0", "\0\0"])
+@pytest.mark.parametrize("text", ["", "{}", "a = 1", "größe", "[[nodes]]", "\n\n", "0", "BZh = 1"])
 def test_utf8_text_is_unchanged_except_for_a_byte_order_mark(text: str) -> None:
     assert normalize_text(text.encode()) == text.encode()
     assert normalize_text(text.encode("utf-8-sig")) == text.encode()
@@ -144,14 +142,7 @@ def test_utf8_text_is_unchanged_except_for_a_byte_order_mark(text: str) -> None:
 @pytest.mark.parametrize("text", ['{"key":1}', "partitions = 8", "[[nodes]]"])
 def test_utf16_and_utf32_text_is_converted(text: str, mark: str, encoding: str) -> None:
     data = (mark + text).encode(encoding)
-    named = encoding.upper().replace("-LE", "LE").replace("-BE", "BE")
-    assert named.startswith(detect_encoding(data))
     assert normalize_text(data) == text.encode()
-
-
-def test_compressed_input_is_identified() -> None:
-    with pytest.raises(ForeignEncodingError, match="compressed with gzip, not plain text"):
-        normalize_text(HOSTILE["gzip"])
 
 
 @pytest.mark.parametrize(

@@ -29,10 +29,9 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import has_stdin, open_stdin
-from kvctl.text.escaping import shell_join
 from kvctl.transfer.formats.format_detection import read_entries
-from kvctl.transfer.formats.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
-from kvctl.transfer.formats.reader_types import InputEntry, InputReport, ReadOptions
+from kvctl.transfer.formats.input_stream import GZIP_SIGNATURE, read_chunks
+from kvctl.transfer.formats.reader_types import InputEntry
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.token_sort import in_ring_order
@@ -127,7 +126,7 @@ def load(
             backpressure = backpressure_for(run, client, w)
             tally = LoadTally(reporter.on_rejection)
             loader = Loader(tally, in_flight=in_flight, w=w, backpressure=backpressure)
-        entries = _entries(run, file, read_chunks(stream, loader.on_idle), source, reporter)
+        entries = _entries(read_chunks(stream, loader.on_idle), source, reporter)
         if size is not None and not target:
             entries = in_ring_order(entries)
         with _input_progress(run, "load", stream, size) as progress, reporter.summarizing(loader):
@@ -162,7 +161,7 @@ def _dry_run(
         preview = LoadPreview(has_merge=has_merge, is_cassandra=target.startswith("cassandra://"))
         chunks = read_chunks(stream, on_idle=lambda: None)
         with _input_progress(run, "read", stream, size) as progress:
-            for entry in _entries(run, file, chunks, source, reporter):
+            for entry in _entries(chunks, source, reporter):
                 preview.add(entry)
                 progress.advance(entry.size)
     preview.report(run.out)
@@ -172,33 +171,19 @@ def _dry_run(
 
 
 def _entries(
-    run: Invocation,
-    file: str,
     chunks: Iterator[bytes],
     source: InputOptions,
     reporter: LoadReporter,
 ) -> Iterator[InputEntry]:
     """Return the input's entries, which pass through the reporter."""
     options = source.validated()
-    entries = reporter.announce_format(_read(run, file, chunks, options, reporter.input))
+    entries = reporter.announce_format(read_entries(chunks, options, reporter.input))
     return reporter.watch_keys(entries) if options.key and not source.allow_repeats else entries
 
 
 def _input_progress(run: Invocation, label: str, stream: IO[bytes], size: int | None) -> Progress:
     is_enabled = not run.out.quiet and not run.out.is_json
     return Progress(label, total=_content_size(stream, size), enabled=is_enabled)
-
-
-def _read(
-    run: Invocation, file: str, chunks: Iterator[bytes], options: ReadOptions, report: InputReport
-) -> Iterator[InputEntry]:
-    """Yield the input's entries. If it has to be unpacked, suggest the pipeline that loads it."""
-    try:
-        yield from read_entries(chunks, options, report)
-    except PackedInputError as error:
-        paths = [] if file == "-" else [f"./{file}" if file.startswith("-") else file]
-        pipeline = f"{shell_join(*error.command, *paths)} | {run.suggest('load')}"
-        raise InvalidRequestError(error.message, hint=f"{error.hint}: `{pipeline}`") from error
 
 
 def _content_size(stream: IO[bytes], size: int | None) -> int | None:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kvctl.transfer.formats.key_template import TEMPLATE_HINT, in_braces
-from kvctl.transfer.formats.quoting import split_line
+from kvctl.transfer.formats.quoting import encoding_error, split_line
 from kvctl.transfer.formats.reader_types import (
     Line,
     ReadOptions,
@@ -155,6 +155,9 @@ def _only_delimiter(line: Line, options: ReadOptions) -> str:
 
 
 def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> InvalidRequestError:
+    for number, text in rows:
+        if error := encoding_error(text):
+            return InvalidRequestError(f"line {number}: {error.message}", hint=error.hint)
     splits = [
         (number, split(text, delimiter, options))
         for number, text in rows

@@ -4,41 +4,25 @@ from __future__ import annotations
 
 import codecs
 import io
+import json
 import select
 import zlib
 from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import IO, Any
 
-from kvctl_node.config.parsing import ForeignEncodingError, detect_text_encoding
 from kvctl_node.errors import InvalidRequestError
 
 CHUNK_BYTES = 64 * 1024
 IDLE_INTERVAL_S = 0.1
-_SIGNATURE_BYTES = 6
-"""The number of bytes needed to recognize a byte order mark or a compression format."""
-_DECOMPRESSORS = {
-    "compressed with gzip": "gzip -dc",
-    "compressed with zstd": "zstd -dc",
-    "compressed with bzip2": "bzip2 -dc",
-    "compressed with xz": "xz -dc",
-    "a zip archive": "unzip -p",
-}
+_SIGNATURE_BYTES = 4
+"""The number of bytes needed to recognize gzip or a Unicode encoding."""
 GZIP_SIGNATURE = b"\x1f\x8b"
 _GZIP_WBITS = 16 + zlib.MAX_WBITS
-_TAR_SIGNATURES, _TAR_SIGNATURE_OFFSET = (b"ustar\0", b"ustar  \0"), 257
-ENCODING_HINT = "specify the input's encoding, such as --encoding windows-1252"
-
-
-class PackedInputError(InvalidRequestError):
-    """The input is compressed or archived in a format that another program has to unpack."""
-
-    kind = "usage"
-
-    def __init__(self, packing: str) -> None:
-        super().__init__(f"the input is {packing}, not UTF-8 text", hint="decompress it first")
-        self.command = _DECOMPRESSORS[packing].split()
-        """The command that writes the content to stdout."""
+ENCODING_HINT = (
+    "specify the input's encoding, such as --encoding windows-1252; if it is an archive or a "
+    "spreadsheet, extract it or save it as CSV first"
+)
 
 
 def read_chunks(stream: IO[bytes], on_idle: Callable[[], None]) -> Iterator[bytes]:
@@ -97,39 +81,23 @@ def _gunzip(chunks: Iterator[bytes]) -> Iterator[bytes]:
 
 
 def as_utf8(chunks: Iterator[bytes], encoding: str | None) -> Iterator[bytes]:
-    """Transcode the input to UTF-8.
+    """Transcode the input to UTF-8 from `encoding`, or else from the Unicode encoding that it has.
 
-    A Unicode encoding detected from the first bytes takes precedence over `encoding`.
-    UTF-8 input is not validated, so that an invalid byte affects only one record. Raise
-    `InvalidRequestError` if the input is not text or cannot be decoded.
+    UTF-8 is left for the readers to validate, so that an invalid byte affects only one record.
+    Raise `InvalidRequestError` if any other encoding cannot be decoded.
     """
     start = _read_start(chunks)
-    if start.startswith(_TAR_SIGNATURES, _TAR_SIGNATURE_OFFSET):
-        raise InvalidRequestError(
-            "the input is a tar archive, not text", hint="extract it and load each file"
-        )
+    encoding = codecs.lookup(encoding or json.detect_encoding(start)).name
+    chunks = chain([start], chunks)
+    if not encoding.startswith("utf-8"):
+        chunks = (text.encode() for text in codecs.iterdecode(chunks, encoding))
     try:
-        encoding = detect_text_encoding(start[:8]) or encoding
-    except ForeignEncodingError as error:
-        raise _not_text_error(error.encoding, start) from error
-    if start.startswith(codecs.BOM_UTF8) or not encoding:
-        yield from chain([start.removeprefix(codecs.BOM_UTF8)], chunks)
-        return
-    try:
-        for text in codecs.iterdecode(chain([start], chunks), encoding):
-            yield text.encode()
+        yield next(chunks, b"").removeprefix(codecs.BOM_UTF8)
+        yield from chunks
     except UnicodeError as error:
         raise InvalidRequestError(
             f"the input is not valid {encoding}", hint=ENCODING_HINT
         ) from error
-
-
-def _not_text_error(kind: str, start: bytes) -> InvalidRequestError:
-    if any(part in start for part in (b"[Content_Types].xml", b"xl/", b"opendocument.spread")):
-        return InvalidRequestError(
-            "the input is a spreadsheet, not text", hint="save the sheet as CSV and load that file"
-        )
-    return PackedInputError(kind)
 
 
 def as_stream(chunks: Iterator[bytes]) -> io.BufferedReader:

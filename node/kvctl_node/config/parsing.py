@@ -18,6 +18,8 @@ To read a stream of documents, use `kvctl.text.json_stream`.
 
 from __future__ import annotations
 
+import codecs
+import json
 import re
 from collections.abc import Callable
 from typing import TypeVar
@@ -26,42 +28,13 @@ import msgspec
 
 T = TypeVar("T")
 
-
-class ForeignEncodingError(ValueError):
-    """The input is not text. `encoding` describes its format, such as "compressed with gzip"."""
-
-    def __init__(self, encoding: str) -> None:
-        super().__init__(f"the input is {encoding}, not plain text")
-        self.encoding = encoding
-
-
-DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ForeignEncodingError)
+DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 """Errors that `normalize_text` and the msgspec decoders raise for unreadable input."""
 
 DIGITS_MAX = 100
 """The length of the longest accepted number. `int` raises `ValueError` for thousands of digits,
 and so does `str` for the result."""
 
-BYTE_ORDER_MARK = b"\xef\xbb\xbf"
-_SIGNATURES = (
-    # UTF-32 comes first because its byte order mark starts with that of UTF-16.
-    (b"\xff\xfe\0\0", "UTF-32"),
-    (b"\0\0\xfe\xff", "UTF-32"),
-    (b"\xff\xfe", "UTF-16"),
-    (b"\xfe\xff", "UTF-16"),
-    (b"\x1f\x8b", "compressed with gzip"),
-    (b"\x28\xb5\x2f\xfd", "compressed with zstd"),
-    (b"BZh", "compressed with bzip2"),
-    (b"\xfd7zXZ\0", "compressed with xz"),
-    (b"PK\x03\x04", "a zip archive"),
-)
-_ZERO_BYTE_PATTERNS = {
-    (1, 2, 3): "UTF-32LE",
-    (0, 1, 2): "UTF-32BE",
-    (1, 3): "UTF-16LE",
-    (0, 2): "UTF-16BE",
-}
-"""Encodings by the positions of zeros in the first four bytes of text that starts with ASCII."""
 # These patterns are compiled on first use, because every command imports this module.
 _JSON_EXTENSIONS = rb'(?s)("[^"\\]*+(?:\\.[^"\\]*+)*+")|,(?=\s*[}\]])|\bNaN\b'
 _LINE = r"\(at line (\d+), column \d+\)$"
@@ -85,41 +58,18 @@ def is_integer(text: str) -> bool:
     return text.isdecimal() and len(text) <= DIGITS_MAX
 
 
-def detect_encoding(start: bytes) -> str:
-    """Identify a format from its first bytes, such as "UTF-16" or "compressed with gzip".
-
-    Returns "" for UTF-8. UTF-16 and UTF-32 without a byte order mark are recognized by the zero
-    bytes in ASCII characters, and their names include the byte order, as in "UTF-16LE".
-    """
-    for signature, name in _SIGNATURES:
-        if start.startswith(signature):
-            return name
-    zeros = tuple(index for index, byte in enumerate(start[:4]) if byte == 0)
-    return _ZERO_BYTE_PATTERNS.get(zeros, "")
-
-
-def detect_text_encoding(start: bytes) -> str:
-    """Return the Unicode encoding indicated by the first bytes, or "" for UTF-8.
-
-    Raises `ForeignEncodingError` if the input is compressed or is an archive.
-    """
-    encoding = detect_encoding(start)
-    if encoding and not encoding.startswith("UTF"):
-        raise ForeignEncodingError(encoding)
-    return encoding
-
-
 def normalize_text(data: bytes) -> bytes:
     """Convert text to UTF-8, with no byte order mark and with line endings that TOML accepts.
 
-    Raises `ForeignEncodingError` or `UnicodeDecodeError`.
+    Raises `UnicodeDecodeError` for invalid UTF-16 or UTF-32. UTF-8 is left for the caller to
+    validate, because an invalid byte may affect only one record.
     """
-    encoding = detect_text_encoding(data[:8])
-    if encoding:
+    encoding = json.detect_encoding(data)
+    if not encoding.startswith("utf-8"):
         data = data.decode(encoding).encode()
     if b"\n" not in data:
         data = data.replace(b"\r", b"\n")
-    return data.removeprefix(BYTE_ORDER_MARK)
+    return data.removeprefix(codecs.BOM_UTF8)
 
 
 def repair_json(text: bytes) -> bytes:
@@ -176,10 +126,8 @@ def describe_decode_error(error: BaseException, data: bytes) -> str:
     """Return a human-readable clause that explains why decoding `data` raised `error`."""
     if isinstance(error, RecursionError):
         return "the input is nested too deeply"
-    if isinstance(error, ForeignEncodingError):
-        return str(error)
     if isinstance(error, UnicodeDecodeError):
-        return f"invalid UTF-8 (byte {error.object[error.start]:#04x})"
+        return f"invalid {error.encoding.upper()} (byte {error.object[error.start]:#04x})"
     try:
         data.decode()
     except UnicodeDecodeError as wrong:  # Some msgspec versions omit the position.

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import bz2
 import gzip
-import io
 import json
-import tarfile
+import lzma
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -177,29 +178,31 @@ def test_record_that_only_resembles_an_export_is_loaded_unchanged(
     assert (outcome.code, stored_values(store)) == (0, {record["key"]: record["value"]})
 
 
+@pytest.mark.parametrize("compress", [bz2.compress, lzma.compress])
+def test_other_compression_is_rejected_like_any_invalid_text(
+    compress: Callable[[bytes], bytes], kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", stdin=compress(b'{"key":"a","value":"1"}\n' * 100))
+    assert outcome.code in (1, 2) and store.objects == {}
+    assert "--encoding" in outcome.stderr and "archive" in outcome.stderr
+
+
 @pytest.mark.parametrize(
-    ("content", "what", "way"),
+    ("text", "encoding", "options"),
     [
-        (b"\xfd7zXZ\0\n", "is compressed with xz, not UTF-8 text", "xz -dc "),
-        (b"PK\x03\x04\n", "is a zip archive, not UTF-8 text", "unzip -p "),
+        ("BZh1,red\n", "utf-8", []),
+        ("ÿþ1,red\n", "latin-1", ["--encoding", "latin-1"]),
+        ("\ufeffc1,red\n", "utf-8", ["--encoding", "UTF8"]),
+        ("\ufeffc1,red\n", "utf-16-be", ["--encoding", "utf-16-be"]),
+        ("色1,red\n", "utf-16-le", ["--encoding", "utf-16-le"]),
     ],
 )
-def test_compressed_input_is_rejected_with_a_decompression_hint(
-    content: bytes, what: str, way: str, kvctl: Command, store: FakeClient, tmp_path: Path
+def test_the_first_bytes_of_a_key_are_not_mistaken_for_a_signature(
+    text: str, encoding: str, options: list[str], kvctl: Command, store: FakeClient
 ) -> None:
-    file = tmp_path / "it's.jsonl"
-    file.write_bytes(content * 100)
-    for outcome, quoted_path in (
-        (kvctl("load", str(file)), shell_quote(str(file))),
-        (kvctl("load", stdin=content * 100), ""),
-    ):
-        error, hint = outcome.stderr.splitlines()
-        assert (outcome.code, error) == (2, f"error: the input {what}")
-        assert (
-            hint.startswith(f"hint: decompress it first: `{way}")
-            and f"{quoted_path} | kvctl load" in hint
-        )
-    assert store.objects == {}
+    outcome = kvctl("load", "--no-header", *options, stdin=text.encode(encoding))
+    key = text.removeprefix("\ufeff").partition(",")[0]
+    assert (outcome.code, stored_values(store)) == (0, {key: "red"})
 
 
 @pytest.mark.parametrize("first", [b'ey":"a","value":"1"}\n', b"10:15:02, started\n"])
@@ -264,16 +267,6 @@ def test_damaged_gzip_is_an_error_and_stores_no_partial_row(
     outcome = kvctl("load", stdin=content.replace(b"234", b"999"))
     assert (outcome.code, stored_values(store)) == (2, {"a": "1"})
     assert "corrupt" in outcome.stderr
-
-
-def test_a_tar_archive_is_not_read_as_text(kvctl: Command, store: FakeClient) -> None:
-    archive, member = io.BytesIO(), tarfile.TarInfo("users.csv")
-    member.size = len(RECORDS)
-    with tarfile.open(fileobj=archive, mode="w:gz") as tar:
-        tar.addfile(member, io.BytesIO(RECORDS))
-    outcome = kvctl("load", "--key", "name", stdin=archive.getvalue())
-    assert (outcome.code, stored_values(store)) == (2, {})
-    assert "tar archive" in outcome.stderr
 
 
 FRAMES = {
@@ -409,7 +402,6 @@ def test_a_bad_record_is_counted_and_the_others_are_loaded(
         (b"key,value\na,1\n", "--value color", "'color'"),
         (b"key,value\na,\x81\n", "--encoding windows-1252", "--encoding"),
         (b"| k\xe9y | value |\n|---|---|\n| a | 1 |\n", "", "--encoding"),
-        (b"PK\x03\x04\x14\0\0\0[Content_Types].xml", "", "CSV"),
     ],
 )
 def test_input_that_contradicts_its_options_stores_nothing(

@@ -50,7 +50,7 @@ def test_script_with_windows_encoding_and_line_endings_is_accepted(
     assert kvctl("lab", stdin=saved) == kvctl("lab", stdin=steps.encode())
     compressed = kvctl("lab", stdin=gzip.compress(saved))
     assert compressed.code == 2
-    assert "compressed with gzip, not plain text" in compressed.stderr
+    assert "invalid UTF-8" in compressed.stderr
 
 
 def test_invalid_step_is_reported_with_its_line_and_alternatives(kvctl: Command) -> None:

@@ -90,7 +90,7 @@ OBJECTS = st.dictionaries(st.text(), VALUES, max_size=2)
     st.lists(OBJECTS, max_size=5),
     st.sampled_from([None, 0, 1, 2]),
     st.booleans(),
-    st.sampled_from(["utf-8", "utf-8-sig", "utf-16"]),
+    st.sampled_from(["utf-8", "utf-8-sig"]),
 )
 def test_json_dumps_output_round_trips(
     objects: list[dict[str, object]], indent: int | None, is_array: bool, encoding: str
