@@ -32,7 +32,7 @@ from typing import IO
 
 import msgspec
 
-from kvctl_node.config.parsing import DECODE_ERRORS, repair_json
+from kvctl_node.config.parsing import DECODE_ERRORS
 
 CHUNK_BYTES_MAX = 16 * 1024 * 1024
 """The maximum number of bytes of a line to read in one call."""
@@ -52,6 +52,7 @@ _TOKEN = re.compile(
     rb'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+(?P<closed>"?)|[][{}]|\n(?P<indent>[ \t]*),?(?={)'
 )
 """Matches a string, a bracket, or the start of a line that may begin the next object."""
+_STRING_OR_NAN = re.compile(rb'(?s)("[^"\\]*+(?:\\.[^"\\]*+)*+"?)|\bNaN\b')
 _INDENT = re.compile(rb"[ \t]*+")
 _BRACE_DEPTH = {b"{": 1, b"}": -1}
 _BRACKET_DEPTH = {b"[": 1, b"]": -1}
@@ -63,8 +64,8 @@ def split_json_stream(
 ) -> Iterator[Fragment]:
     """Yield each JSON object in the stream, and each line that is outside any object.
 
-    A fragment longer than `bytes_max` is yielded with None in place of its bytes. An object that is
-    almost valid JSON is repaired with `repair_json`. If `require_complete` is true and the stream
+    A fragment longer than `bytes_max` is yielded with None in place of its bytes. Python's `NaN`
+    becomes `null`. If `require_complete` is true and the stream
     ends between the objects of an array, the last fragment is `UNCLOSED`.
     """
     buffer = _FragmentBuffer(bytes_max)
@@ -168,7 +169,9 @@ class _FragmentBuffer:
         self._drop(end)
         if text is None or len(text.rstrip(b"\r\n")) > self._bytes_max:
             return line, None
-        return line, text if _is_valid_json(text) else repair_json(text)
+        if b"NaN" in text:
+            text = _STRING_OR_NAN.sub(lambda match: match[1] or b"null", text)
+        return line, text
 
     def _find_fragment_end(self) -> int:
         """Return the offset at which the first fragment ends, or 0 if that is not known yet."""

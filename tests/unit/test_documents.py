@@ -27,7 +27,6 @@ from kvctl_node.config.parsing import (
     describe_decode_error,
     has_lone_surrogate,
     normalize_text,
-    repair_json,
 )
 from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import StoreError
@@ -149,7 +148,7 @@ def test_utf16_and_utf32_text_is_converted(text: str, mark: str, encoding: str) 
     "written",
     [
         '{"nodes": [{"name": "n1"}], "quorum": {"n": 1, "r": 1, "w": 1}}',
-        '{"nodes": [{"name": "n1",},\r\n], "quorum": {"n": 1.0, "r": 1.0, "w": 1.0,},\r\n}',
+        '{"nodes": [{"name": "n1"}\r\n], "quorum": {"n": 1.0, "r": 1.0, "w": 1.0}\r\n}',
         '{"nodes": [{"name": "n1"}], "quorum": {"n": "1", "r": "1", "w": "1"}}',
         'quorum = {n = 1, r = 1, w = 1}\n[[nodes]]\nname = "n1"\n',
         'quorum = {n = "1", r = "1", w = "1"}\r[[nodes]]\rname = "n1"\r',
@@ -166,10 +165,15 @@ def test_configuration_tolerates_encoding_and_syntax_variations(
     assert (config.nodes, config.quorum) == ((NodeSpec("n1"),), QuorumConfig(1, 1, 1))
 
 
-def test_json_repair_leaves_strings_unchanged() -> None:
-    text = rb'{"a": "1,]", "b\\": ["\",}", 2,], }'
-    assert repair_json(text) == rb'{"a": "1,]", "b\\": ["\",}", 2] }'
-    assert repair_json(b'{"NaN": NaN, "a": "NaN"}') == b'{"NaN": null, "a": "NaN"}'
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("member", ['"name": "n1",', '"name": x1'])
+def test_a_syntax_error_in_a_json_configuration_names_its_line(
+    member: str, encoding: str, tmp_path: Path
+) -> None:
+    path = tmp_path / "c.json"
+    path.write_bytes(f'{{\n"nodes": [{{\n{member}\n}}]\n}}'.encode(encoding))
+    with pytest.raises(StoreError, match="line 3: JSON is malformed"):
+        load_config(path)
 
 
 @given(st.text(st.characters(exclude_categories=[])))

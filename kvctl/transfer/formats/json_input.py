@@ -22,6 +22,7 @@ from kvctl.transfer.formats.json_path import field_hint, find_field, is_scalar
 from kvctl.transfer.formats.json_tables import JsonTable, find_table
 from kvctl.transfer.formats.jsonl import (
     Fields,
+    MalformedJsonError,
     MissingKeyError,
     line_too_long,
     parse_fields,
@@ -226,5 +227,7 @@ def _entries(texts: Iterable[Fragment], parse: Callable[[bytes], _Records]) -> I
             for record in parse(text):
                 yield InputEntry(line, size, record)
                 size = 0
+        except MalformedJsonError as error:
+            yield InputEntry(line + error.line_offset, size, error)
         except InvalidRequestError as error:
             yield InputEntry(line, size, error)

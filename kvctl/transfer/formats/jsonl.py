@@ -51,7 +51,7 @@ from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.causality.crdt import parse_integer
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
-from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, json_error_line
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -82,6 +82,16 @@ class MissingKeyError(InvalidRequestError):
     """A JSON object has no key, so it may be in another format."""
 
     kind = "usage"
+
+
+class MalformedJsonError(InvalidRequestError):
+    """A JSON text has a syntax error, which can be below the line on which the text starts."""
+
+    kind = "usage"
+
+    def __init__(self, message: str, hint: str, line_offset: int) -> None:
+        super().__init__(message, hint=hint)
+        self.line_offset = line_offset
 
 
 class _Content(msgspec.Struct):
@@ -341,7 +351,7 @@ def _unreadable_error(error: BaseException, text: bytes) -> InvalidRequestError:
         text.decode()
     except UnicodeDecodeError:
         return InvalidRequestError(message, hint=ENCODING_HINT)
-    return InvalidRequestError(message, hint=_HINT)
+    return MalformedJsonError(message, _HINT, (json_error_line(error, text) or 1) - 1)
 
 
 def _decode_record(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:

@@ -14,6 +14,7 @@ from kvctl_node.config.forced_removals import REMOVALS_FILE, ForcedRemoval, Remo
 from kvctl_node.config.parsing import (
     DECODE_ERRORS,
     describe_decode_error,
+    json_error_line,
     normalize_text,
     read_json,
     read_toml,
@@ -23,7 +24,7 @@ from kvctl_node.config.suggestions import simplify_reason, top_level_hint, unkno
 from kvctl_node.errors import ConfigError
 
 _BYTES_MAX = 16 * 1024 * 1024
-_JSON_DECODER = msgspec.json.Decoder(ClusterConfig)
+_JSON_DECODER = msgspec.json.Decoder(ClusterConfig, strict=False)
 """Created on import, because msgspec crashes if two threads create the first decoder concurrently.
 """
 
@@ -51,7 +52,11 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
 
 
 def _invalid_config_error(source: str, error: Exception, text: bytes, *, toml: bool) -> ConfigError:
+    with suppress(UnicodeDecodeError):  # In that case, it is the error to describe.
+        text = normalize_text(text)
     reason = simplify_reason(describe_decode_error(error, text))
+    if line := json_error_line(error, text):
+        reason = f"line {line}: {reason}"
     if reason == "missing required field `nodes`":
         return ConfigError(
             f"{source} does not define any nodes",

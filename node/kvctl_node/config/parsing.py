@@ -1,8 +1,7 @@
 """Lenient decoding of JSON and TOML written by users or other programs.
 
 Editors, spreadsheets and scripts write the same content in many ways. Unambiguous variations are
-accepted: other Unicode encodings, any line endings, trailing commas, NaN for a missing value, and
-integers written as `3.0` or `"3"`.
+accepted: other Unicode encodings, any line endings, and integers written as `3.0` or `"3"`.
 
 Call `read_json` or `read_toml` and catch `DECODE_ERRORS`, which covers bad syntax, a wrong
 structure, binary input and excessive nesting. `describe_decode_error` turns any of these errors
@@ -21,7 +20,6 @@ from __future__ import annotations
 import codecs
 import json
 import re
-from collections.abc import Callable
 from typing import TypeVar
 
 import msgspec
@@ -36,13 +34,13 @@ DIGITS_MAX = 100
 and so does `str` for the result."""
 
 # These patterns are compiled on first use, because every command imports this module.
-_JSON_EXTENSIONS = rb'(?s)("[^"\\]*+(?:\\.[^"\\]*+)*+")|,(?=\s*[}\]])|\bNaN\b'
 _LINE = r"\(at line (\d+), column \d+\)$"
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
 _FENCES = ("```", "~~~")
 _FENCE_CAUSE = ": this is a Markdown code fence; delete the fence lines around the content"
 _BARE_WORD = r"=\s*([A-Za-z][\w-]*)\s*(?:#.*)?$"
 _BOOLEAN_WORDS = {"yes": "true", "on": "true", "no": "false", "off": "false"}
+_BYTE = r"\(byte (\d+)\)$"
 _INVALID = r"invalid character \(byte (\d+)\)$"
 _TOML_STRING_OR_COMMENT = (
     rb'(?s)"""(?:[^"\\]++|\\.|"(?!""))*+"*|"(?:[^"\\\n]++|\\.)*+"?'
@@ -72,31 +70,16 @@ def normalize_text(data: bytes) -> bytes:
     return data.removeprefix(codecs.BOM_UTF8)
 
 
-def repair_json(text: bytes) -> bytes:
-    """Remove trailing commas from JSON text, and replace Python's NaN with null."""
-    return re.sub(
-        _JSON_EXTENSIONS, lambda match: match[1] or (b"null" if match[0] == b"NaN" else b""), text
-    )
-
-
 def read_json(data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
-    """Decode JSON, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
-    text = normalize_text(data)
-    try:
-        return decoder.decode(text)
-    except msgspec.DecodeError as error:
-        lenient = msgspec.json.Decoder(decoder.type, strict=False)
-        return _retry_leniently(lambda: lenient.decode(repair_json(text)), error)
+    """Decode JSON in any Unicode encoding. Raises one of `DECODE_ERRORS`."""
+    return decoder.decode(normalize_text(data))
 
 
 def read_toml(data: bytes, type: type[T]) -> T:
-    """Decode TOML as `type`, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
+    """Decode TOML as `type`. Raises one of `DECODE_ERRORS`."""
     text = normalize_text(data)
     _check_toml_sizes(text)
-    try:
-        return msgspec.toml.decode(text, type=type)
-    except msgspec.DecodeError as error:
-        return _retry_leniently(lambda: msgspec.toml.decode(text, type=type, strict=False), error)
+    return msgspec.toml.decode(text, type=type, strict=False)
 
 
 def _check_toml_sizes(text: bytes) -> None:
@@ -114,12 +97,14 @@ def _check_toml_sizes(text: bytes) -> None:
         raise msgspec.DecodeError(f"a dotted key has more than {_KEY_DOTS_MAX} parts")
 
 
-def _retry_leniently(read: Callable[[], T], error: msgspec.DecodeError) -> T:
-    """Return `read()`. If that fails too, raise `error`, which describes the original input."""
-    try:
-        return read()
-    except msgspec.DecodeError:
-        raise error from None
+def json_error_line(error: BaseException, data: bytes) -> int | None:
+    """Return the number of the line on which the JSON decoder found a syntax error, if any."""
+    position = re.search(_BYTE, str(error))
+    if position is None:
+        return None
+    before = data[: int(position[1])]
+    # The decoder notices a trailing comma only at the bracket after it.
+    return (before.rstrip() if "trailing comma" in str(error) else before).count(b"\n") + 1
 
 
 def describe_decode_error(error: BaseException, data: bytes) -> str:

@@ -41,6 +41,15 @@ def test_each_unreadable_record_is_rejected_individually(kvctl: Command, store: 
     assert store.objects.keys() == {"a", "pair", "z"}
 
 
+def test_a_trailing_comma_rejects_its_record_and_names_its_line(
+    kvctl: Command, store: FakeClient
+) -> None:
+    content = b'[{\n"key": "a",\n"value": "1",\n},\n{"key": "b", "value": [1.10, NaN]}]'
+    outcome = kvctl("load", "-o", "json", stdin=content)
+    assert (outcome.code, outcome.error["line"]) == (1, 3)
+    assert stored_values(store) == {"b": "[1.10, null]"}
+
+
 ETCD = '{"header":{"cluster_id":14841639068965178418,"revision":4},"kvs":[%s],"count":2}'
 ETCD_PAIR = '{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}'
 CONSUL = '[{"key":"a","flags":0,"value":"MQ=="}]'

@@ -41,7 +41,7 @@ A, B, C = {"k": "a"}, {"k": "b", "more": [{"k": 1}]}, {"k": "c"}
         ('{"k":"a"}\n\n{"k":"c"}', [(1, A), (3, C)]),
         ('{"k":"a"}{"k":"c"}\r\n', [(1, A), (1, C)]),
         ('[{"k":"a"},\r\n{"k":"c"},]\r\n', [(1, A), (2, C)]),
-        ('[\n  {"k":"a",},\n  {"k":"c"}\n]\n', [(2, A), (3, C)]),
+        ('[\n  {"k":"a"},\n  {"k":"c"}\n]\n', [(2, A), (3, C)]),
         ('{\n "k": "a"\n}\n{\n "k": "c"\n}\n', [(1, A), (4, C)]),
         ('\x1e{"k":"a"}\n\x1e{"k":"c"}\n', [(1, A), (2, C)]),
         ('\ufeff{"k":"a"}\n\ufeff[{"k":"c"}]\n', [(1, A), (2, C)]),
@@ -75,6 +75,11 @@ def test_each_layout_gives_the_same_objects(text: str, expected: list[object]) -
 )
 def test_malformed_object_does_not_affect_its_neighbors(text: str, expected: list[object]) -> None:
     assert parse_stream(text) == expected
+
+
+def test_nan_becomes_null_except_in_strings() -> None:
+    text = r'{"NaN": NaN, "a\\": ["\" NaN", NaN]}'
+    assert parse_stream(text) == [(1, {"NaN": None, "a\\": ['" NaN', None]})]
 
 
 VALUES = st.recursive(
@@ -189,7 +194,7 @@ def test_a_large_object_is_not_scanned_repeatedly(
 
 
 @pytest.mark.parametrize(
-    ("template", "filler"), [("{}%s{}", " "), ("{}%s{}", "[]"), ('{"k":"%s",}{}', "\\n")]
+    ("template", "filler"), [("{}%s{}", " "), ("{}%s{}", "[]"), ('{"k":"%s","n":NaN}{}', "\\n")]
 )
 def test_memory_is_a_small_multiple_of_the_longest_line(template: str, filler: str) -> None:
     text = template % (filler * 100_000)
