@@ -41,7 +41,7 @@ def test_a_simulation_leaves_the_time_limit_in_force(run):
     result = run("""
 import kvctl, signal
 
-@kvctl.simulate(runs=1)
+@kvctl.simulate(runs=1, faults=[])
 def simulation(sim):
     sim.run(lambda: (signal.alarm(0), time.sleep(3000)))
 

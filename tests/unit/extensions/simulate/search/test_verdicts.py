@@ -73,7 +73,7 @@ def test_a_test_passes_only_if_all_of_its_runs_do(program, options, cause):
         ({"runs": 40}, ["outage", "redis-restart", "redis-failover", EXPIRY]),
         ({"runs": 40, "pause_s_max": 300}, ["outage", "redis-restart", "redis-failover"]),
         (
-            {"runs": 40, "faults": "lost-request lost-reply outage redis-restart redis-failover"},
+            {"runs": 100, "faults": "lost-request lost-reply outage redis-restart redis-failover"},
             ["app-pause", "app-crash"],
         ),
         (
