@@ -163,6 +163,7 @@ class FakeCluster:
             context="seen",
             type="value",
             revision=None,
+            expires_ms=None,
         )
 
     def put(self, key: str, value: bytes | None, **_: object) -> SimpleNamespace:

@@ -135,16 +135,18 @@ def test_keeping_a_tombstone_deletes_the_key(store: SimulatedStore) -> None:
     assert set(store.client.get("cart").values) == {b"eggs", None}
 
 
-def test_merged_and_typed_values_replace_the_siblings_and_do_not_expire(
+def test_merged_and_typed_values_replace_the_siblings_and_expire_with_the_last(
     store: SimulatedStore,
 ) -> None:
     for key in ("merged", "typed"):
-        for value in ("eggs", "milk"):
-            store.client.put(key, value, blind=True, via="n1", ttl_s=100)
+        for value, ttl_s in ("eggs", 200), ("milk", 100):
+            store.client.put(key, value, blind=True, via="n1", ttl_s=ttl_s)
+    merged_ms, typed_ms = (expiry_by_value(store, key)[b"eggs"] for key in ("merged", "typed"))
+    assert merged_ms and typed_ms
     resolve.merge_siblings(shown_conflict(store, "merged")).perform(store.engine)
     resolve.replace_siblings(shown_conflict(store, "typed"), "é").perform(store.engine)
-    assert expiry_by_value(store, "merged") == {b"eggs\nmilk": None}
-    assert expiry_by_value(store, "typed") == {"é".encode(): None}
+    assert expiry_by_value(store, "merged") == {b"eggs\nmilk": merged_ms}
+    assert expiry_by_value(store, "typed") == {"é".encode(): typed_ms}
 
 
 def test_a_preview_announces_every_key_that_it_deletes(store: SimulatedStore) -> None:
