@@ -9,8 +9,7 @@ deleted. A flag selects another role:
 * `--see-members-through`: finalize a membership change that no command is waiting for.
 * `--autoscale`: run one of the two processes of `kvctl.extensions.autoscaler`.
 * `--gateway`: run the Redis gateway, `kvctl.extensions.gateways.redis`.
-* `--http-gateway`: run the HTTP gateway, `kvctl.extensions.gateways.http`. It has its own flag
-  because release 0.3.0 takes every process with `--gateway` for the Redis gateway.
+* `--http-gateway`: run the HTTP gateway, `kvctl.extensions.gateways.http`.
 
 The module name and flags must not change, because running processes are found by their command
 line, even across an upgrade. A scheduled action imports its code before it

@@ -87,7 +87,7 @@ def _traffic_reader(field: str) -> Reader:
 
 
 def _counts_by_operation(node: NodeSnapshot) -> dict[str, RequestCounts]:
-    """Return the counts of every operation, or of none if the node's release does not count.
+    """Return the counts of every operation, or of none if the snapshot has no counts.
 
     Unused operations are included, because `rate` misses the first increase of a new series.
     """

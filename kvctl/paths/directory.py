@@ -211,7 +211,7 @@ class ClusterDirectory:
             raise self._newer_format_error()
 
     def written_by(self) -> str:
-        """Return the kvctl version that wrote `cluster.json`, or "" for releases before 0.3.0."""
+        """Return the kvctl version that wrote `cluster.json`, or "" if none is recorded."""
         try:
             return self.version_path.read_text("utf-8", "replace").strip()
         except OSError:

@@ -1,17 +1,15 @@
 """The `format` file, which keeps earlier releases out of a cluster and identifies copies.
 
-Every release since 0.1.0 reads this file before it acts on a cluster, and refuses a number higher
-than its own. A cluster of the built-in engine records the data format of its nodes, so a release
-that introduces a data format locks out all earlier ones without any change here. Nodes never read
-the file.
+Every release reads this file before it acts on a cluster, and refuses a number higher than its own.
+A cluster of the built-in engine records the data format of its nodes, so a release that introduces
+a data format locks out all earlier ones without any change here. Nodes never read the file.
 
-| Number | Written by |
+| Number | Cluster |
 |---|---|
-| 1 | kvctl 0.1.0 and 0.2.0 |
-| 2 | kvctl 0.3.0 and 0.4.0 |
-| 3 | kvctl 0.4.0, for a Cassandra cluster |
-| 4 | later releases, for a Cassandra cluster |
-| 7 and higher | later releases: the data format (`kvctl_node.storage.migrations`) |
+| 1 | Built-in engine, with data format 4 or 5 |
+| 2 | Built-in engine, with data format 6 or 7 |
+| 3 and 4 | Cassandra |
+| 7 and higher | Built-in engine: the data format (`kvctl_node.storage.migrations`) |
 
 The file is updated in place and never replaced, because its inode identifies the directory.
 """

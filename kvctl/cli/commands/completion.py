@@ -1,7 +1,7 @@
 """`kvctl completion`: shell completion for commands, options, clusters and nodes.
 
 The completion scripts invoke `kvctl` with the partial command line in an environment variable.
-Scripts installed by earlier releases use the same protocol, so they do not need to be reinstalled.
+They contain no command names, so they do not need to be reinstalled after an upgrade.
 """
 
 from __future__ import annotations

@@ -152,7 +152,7 @@ def _show_delete(
 ) -> None:
     has_clock = Capability.SIBLINGS in run.engine.capabilities
     is_first_write = has_clock and sum(count for _, count in result.version) == 1
-    # Nodes up to release 0.7.0 never report `was_absent`.
+    # A node does not always know `was_absent`, but a key's first write cannot replace a value.
     if context is not None or result.degraded or not (result.was_absent or is_first_write):
         show_put(run, result, "deleted", extra)
         return

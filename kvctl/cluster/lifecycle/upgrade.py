@@ -150,9 +150,9 @@ class _MigrationProgress:
 
 
 def with_origin(directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig:
-    """Return the configuration with `made_at` filled in, which kvctl 0.1.0 did not record.
+    """Return the configuration with `made_at` filled in, for a cluster that did not record it.
 
-    Each 0.1.0 node recorded the creation time of its disk, and the cluster's `format` file was
+    Each of its nodes recorded the creation time of its disk, and the cluster's `format` file was
     created before any disk. If every disk and the `format` file are newer than the recorded times,
     the directory has therefore been copied.
 

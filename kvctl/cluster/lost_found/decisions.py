@@ -263,11 +263,12 @@ def _has_valid_check(note: Note, evidence: Evidence) -> bool:
     check = note.check
     if check is None or not check.is_clean or check.at_ms <= evidence.lost_ms:
         return False
-    # Release 0.10.0 took keys that a wipe or a force-removal had erased for deleted ones. If the
-    # entry may be a last copy, its own incident explains the range loss, and 0.10.0 knew of that.
-    is_from_0_10_0 = check.proven is None
+    # A check without `proven` took keys that a wipe or a force-removal had erased for deleted
+    # ones. If the entry may be a last copy, its own incident explains the range loss, and the
+    # check allowed for that.
+    lacks_proof = check.proven is None
     has_later_loss = note.at_ms < evidence.range_lost_ms and not note.may_be_last_copy
-    return not (is_from_0_10_0 and has_later_loss)
+    return not (lacks_proof and has_later_loss)
 
 
 def _was_restored(saved: Saved, evidence: Evidence) -> bool:

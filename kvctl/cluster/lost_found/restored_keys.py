@@ -18,7 +18,7 @@ _FILE = "restored-keys"
 def read_restored_keys(entry: Entry) -> dict[bytes, int]:
     """Return when each key was last restored. A key that cannot be read is left out.
 
-    Release 0.10.0 wrote no time, so its keys get the earliest time that is possible.
+    A line without a time gets the earliest time that is possible.
     """
     try:
         lines = (entry.path / _FILE).read_text(errors="replace").splitlines()

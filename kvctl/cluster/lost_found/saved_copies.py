@@ -35,7 +35,7 @@ class Copy(NamedTuple):
     stored: StoredObject
     entry: Entry
     has_clock: bool = True
-    """False if release 0.9.0 saved only the value. `stored` then has dots of its own."""
+    """False if the entry holds only the value. `stored` then has dots of its own."""
     is_reported_deleted: bool = False
     """Whether a node dropped the record because its peers reported the key as deleted."""
 

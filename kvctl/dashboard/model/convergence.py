@@ -113,5 +113,5 @@ def _has_tree(view: ClusterView, name: str) -> bool:
 
 
 def reports_ranges(view: ClusterView, name: str) -> bool:
-    """Return whether a node can report the hashes of all its ranges, as it can since 0.9.0."""
+    """Return whether a node reports the hashes of all its ranges. Old recordings lack them."""
     return view.nodes[name].snapshot.sibling_changes is not None

@@ -131,5 +131,5 @@ def _exchanges(view: ClusterView) -> Iterator[RepairProgress]:
 
 
 def _started_ms(exchange: ComparisonRow) -> int:
-    """Return when the exchange began. Nodes before release 0.8.0 report only when it ended."""
+    """Return when the exchange began. An old recording has only the time when it ended."""
     return exchange.started_ms or exchange.last_success_ms or 0

@@ -188,8 +188,8 @@ class OverviewPage(Page):
         scan = view.siblings
         if not (view.conflicts or (scan and scan.keys)) or self.host.narration is not None:
             return None
-        # Any later request may have made the scan out of date, because nodes before release 0.9.0
-        # do not report that a write has added or replaced a sibling.
+        # Any later request may have made the scan out of date, because an old recording
+        # does not report that a write has added or replaced a sibling.
         is_current = (
             scan is not None
             and not (scan.gaps or self.query_one(ConflictSummary).failure)

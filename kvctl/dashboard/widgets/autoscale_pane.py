@@ -27,7 +27,7 @@ def autoscale_lines(status: AutoscaleDocument, node_count: int, shell: ShellComm
     if status.age_ms is None:
         return [summary, Text("the autoscaler has not sampled the load yet", DIM)]
     summary.append(f"; sampled {format_age(max(0, status.age_ms))} ago", DIM)
-    # An autoscaler of release 0.7.0 does not report its next step.
+    # An old recording lacks the next step.
     lines = [summary, _gauge(status), Text.assemble(("next ", DIM), status.next_step or "unknown")]
     if status.blocked:
         lines.append(Text(shell.advice(f"blocked: {'; '.join(status.blocked)}"), WARN))

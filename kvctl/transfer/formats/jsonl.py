@@ -10,8 +10,8 @@
 
 The last form is for external stores, whose keys may not be UTF-8. It omits `key` so that a reader
 without support for binary keys rejects the record. Likewise, a record with an expiry has
-`expiring_value` or `expiring_siblings` in place of `value` or `siblings`, because releases up to
-0.3.0 would ignore `expires_ms` and store it permanently. `load` accepts either name.
+`expiring_value` or `expiring_siblings` in place of `value` or `siblings`, so that a reader that
+ignores `expires_ms` cannot store it permanently. `load` accepts either name.
 
 For the same reason, a counter or a set has no `value`, and a list of siblings that includes one is
 named `typed_siblings`. A record that does have a `value` is a plain value whatever its `type`, and

@@ -76,10 +76,9 @@ class PeerSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     longer. None if it is unknown."""
     pace: str = ""
     """`prompt`, `late` (two round trips may exceed the replica timeout), `too late` (one may), or
-    "" if the peer is unreachable or the node's release does not measure it."""
+    "" if the peer is unreachable."""
     commit_ms: int | None = None
-    """The duration of the peer's commits, as it last reported. None if the peer is unreachable or
-    the node's release does not relay it."""
+    """The duration of the peer's commits, as it last reported. None if the peer is unreachable."""
 
 
 class MemberBelief(msgspec.Struct, frozen=True, kw_only=True):
@@ -247,7 +246,7 @@ class NodeSnapshot(msgspec.Struct, kw_only=True):
     """
     accepts_writes: bool = True
     commit_ms: int | None = None
-    """The shorter of the node's last two commits, or None if its release does not measure them."""
+    """The shorter of the node's last two commits, or None if it is unknown."""
     storage: StorageStats = StorageStats()
 
     rebuilding: str = ""
@@ -259,7 +258,7 @@ class NodeSnapshot(msgspec.Struct, kw_only=True):
     streaming: StreamingStatus | None = None
     """The running or latest rebuild or bootstrap since the node started, if any."""
     slow_motion: bool | None = None
-    """Whether the node paces recoveries for a dashboard, or None if its release cannot."""
+    """Whether the node paces recoveries for a dashboard, or None if it is unknown."""
     doubted_copies: int = 0
     """Number of records that replaced corrupt ones and that anti-entropy has not yet verified."""
     quarantine_kept: str = ""

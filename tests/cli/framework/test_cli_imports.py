@@ -10,7 +10,17 @@ import pytest
 
 from kvctl.cli.registry import COMMANDS
 
-HEAVY = ("rich", "textual", "psutil", "sqlitedict", "sqlite3", "asyncio", "multiprocessing")
+HEAVY = (
+    "rich",
+    "textual",
+    "psutil",
+    "sqlitedict",
+    "sqlite3",
+    "asyncio",
+    "multiprocessing",
+    "prometheus_client",
+    "snowballstemmer",
+)
 
 PROBE = """
 import json, sys

@@ -1,7 +1,7 @@
 """The directory of a local Cassandra cluster.
 
     engine            `cassandra`
-    format            4 (3 until kvctl 0.4.0), so that earlier releases refuse to open the cluster
+    format            4, or 3 in an old directory (see `kvctl.paths.format_marker`)
     cluster.json      the nodes, ports and quorums; a node's `event_port` is its JMX port
     cassandra.json    `LocalState`
     network.json      the proxy's routes and faults (see `proxy`)

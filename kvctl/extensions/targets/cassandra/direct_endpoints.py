@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import socket
 from typing import Any
 
 from cassandra.connection import DefaultEndPoint, DefaultEndPointFactory
-
-_PROBE_TIMEOUT_S = 1.0
 
 
 class DirectEndPoint(DefaultEndPoint):  # type: ignore[misc]  # the driver has no types
@@ -18,12 +15,6 @@ class DirectEndPoint(DefaultEndPoint):  # type: ignore[misc]  # the driver has n
         self._direct_host = direct_host
 
     def resolve(self) -> tuple[str, int]:
-        try:
-            socket.create_connection((self._direct_host, self.port), _PROBE_TIMEOUT_S).close()
-        except TimeoutError:
-            pass  # The node is paused, which the driver finds out for itself.
-        except OSError:  # A node that an earlier release started has only its advertised address.
-            return self.address, self.port
         return self._direct_host, self.port
 
 
