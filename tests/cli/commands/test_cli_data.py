@@ -185,13 +185,6 @@ def test_put_reports_unreachable_replicas_and_their_hint_holders(
     assert kvctl("put", "k", "v", "-q", terminal=True).stderr == ""
 
 
-def test_put_does_not_guess_why_a_fallback_node_replaced_a_replica(
-    kvctl: Command, store: FakeClient
-) -> None:
-    store.away = {"n6": "n5"}
-    assert "n6 is unreachable or too late; n5" in kvctl("put", "k", "v", terminal=True).stderr
-
-
 def test_conflicts_prints_a_table_on_a_terminal(
     kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -264,7 +264,8 @@ def test_up_compares_only_what_the_file_spells_out(
     repair = replace(config.repair, keys_per_s=7)
     shop.save(replace(config, quorum=QuorumConfig(3, 2, 3), repair=repair, members_changed=True))
     changed = shop.load()
-    with_defaults = replace(changed, repair=config.repair)
+    storage = replace(config.storage, durability="fsync")
+    with_defaults = replace(changed, repair=config.repair, storage=storage)
 
     def open_only(engine: BuiltinEngine, options: Any, *, wait: bool) -> None:
         open_existing(shop, options, Caller())

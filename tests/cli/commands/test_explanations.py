@@ -303,4 +303,4 @@ def test_fallback_node_is_chosen_from_the_same_data_center(level: str, waits: st
     lines = list(explain_placement(ring, b"k", config.quorum, config.level))
     steps = {line[0]: line for line in lines}
     assert waits in steps["5"]
-    assert "the first usable fallback node in its data center" in steps["6"]
+    assert "the first reachable fallback node in its data center" in steps["6"]

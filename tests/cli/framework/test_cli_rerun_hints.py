@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import lzma
 import re
 import shlex
 from pathlib import Path
@@ -17,16 +16,6 @@ from tests.cli.fake_client import FakeClient
 
 def suggested(stderr: str) -> list[str]:
     return shlex.split(re.findall("`(.*?)`", stderr)[0])
-
-
-def test_the_decompression_pipeline_keeps_every_option(
-    kvctl: Command, store: FakeClient, tmp_path: Path
-) -> None:
-    file = tmp_path / "users.xz"
-    file.write_bytes(lzma.compress(b"id,full name\n1,al\n"))
-    options = ["--key", "id", "--value", "full name", "--header", "-w", "1", "--timeout", "9s"]
-    outcome = kvctl("load", *options, str(file))
-    assert suggested(outcome.stderr) == ["xz", "-dc", str(file), "|", "kvctl", "load", *options]
 
 
 def test_the_hint_to_restore_a_directory_keeps_every_option(

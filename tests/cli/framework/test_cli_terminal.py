@@ -227,13 +227,13 @@ def test_the_width_is_that_of_the_terminal_unless_columns_is_set(
     assert terminal_width(io.StringIO()) == 0
 
 
-def test_the_manual_is_ascii_in_the_c_locale(
+def test_the_manual_is_ascii_if_the_terminal_lacks_unicode(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     symbols = {char for name in topics() for char in topic_text(name) if not char.isascii()}
     page = f"# Title\n\n* {' '.join(symbols)}\n\n> quote\n\n---\n\n| a |\n| - |\n| b |\n"
     monkeypatch.setattr("kvctl.cli.commands.help.topic_text", lambda _: page)
     for encoding in ("UTF-8", "ANSI_X3.4-1968"):
-        monkeypatch.setattr("locale.getencoding", lambda encoding=encoding: encoding)
+        monkeypatch.setattr("tests.cli.cli_run._Stream.encoding", encoding)
         shown = kvctl("help", "keys", stdin=b"", terminal=True).text
         assert "quote" in shown and shown.isascii() == (encoding != "UTF-8")

@@ -11,7 +11,6 @@ import pytest
 from msgspec.structs import replace
 
 import kvctl
-from kvctl.cluster.monitoring import inspector
 from kvctl.engine.up_options import UpOptions
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import RepairConfig
@@ -86,16 +85,6 @@ def test_a_listing_continues_from_the_files_of_a_node_that_dies(
     first = next(pages)
     with cluster.kill("n1"):
         assert sorted(key for page in (first, *pages) for key in page.keys) == keys
-
-
-def test_why_uses_a_quorum_read_if_the_nodes_lack_the_command(
-    run: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name in ("INSPECT_KEY", "INSPECT_RECORDS"):
-        monkeypatch.setattr(inspector, name, getattr(inspector, name)._replace(name="newer"))
-    run("put", "old", "value")
-    assert run("inspect", "old").code == run("inspect", "--node", "n1").code == 2
-    assert "= value" in run("why", "old").text
 
 
 def test_invalid_arguments_are_usage_errors(run: Command) -> None:

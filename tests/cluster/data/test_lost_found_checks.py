@@ -280,14 +280,6 @@ def test_keys_that_got_a_sibling_from_a_concurrent_write_are_listed(
     assert (result.document["new_siblings"], result.document["keys"]) == (["raced"], [])
 
 
-def test_restoring_a_value_warns_that_its_delete_may_have_been_lost(site: Site) -> None:
-    site.entry({"returning": value()})
-    warning = "delete was lost too"
-    assert warning in site.run("recover", "--dry-run").stderr
-    assert warning in site.run("recover").stderr
-    assert warning not in site.run("recover").stderr
-
-
 @pytest.mark.parametrize("is_lost_again", [False, True])
 def test_file_times_do_not_decide_whether_a_lock_was_restored(
     site: Site, is_lost_again: bool

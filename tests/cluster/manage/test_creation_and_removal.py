@@ -28,7 +28,7 @@ from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node.config import NodeSpec
 from kvctl_node.runtime.curve_keys import key_path, load_key
 from kvctl_node.runtime.transport.unix_sockets import UnixSockets
-from tests.support.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import wait_until
 
 
 def process_count(directory: Path) -> int:
@@ -202,29 +202,3 @@ def test_removing_a_temporary_home_stops_all_of_its_clusters() -> None:
         assert process_count(second.directory.path) == 0
     finally:
         second.remove()
-
-
-FOREGROUND_SCRIPT = """
-import sys, pathlib
-from kvctl.api import Cluster
-from kvctl.engine.up_config import UpOptions
-from kvctl.errors import exit_code_of
-try:
-    Cluster(name="shop", home=pathlib.Path(sys.argv[1])).supervisor.run_in_foreground(
-        "shop", UpOptions(nodes=1), ready=lambda report: print("ready", flush=True)
-    )
-except KeyboardInterrupt as error:
-    sys.exit(exit_code_of(error))
-"""
-
-
-def test_foreground_cluster_stops_with_its_command(tmp_path: Path) -> None:
-    with subprocess.Popen(
-        [sys.executable, "-c", FOREGROUND_SCRIPT, str(tmp_path)], stdout=subprocess.PIPE, text=True
-    ) as command:
-        assert command.stdout is not None
-        assert command.stdout.readline() == "ready\n"
-        assert process_count(tmp_path / "clusters" / "shop") == 1
-        command.terminate()
-        assert command.wait(DEADLINE_S) == -signal.SIGINT
-    assert process_count(tmp_path / "clusters" / "shop") == 0

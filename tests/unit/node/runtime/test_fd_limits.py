@@ -53,8 +53,8 @@ def test_fd_budget_grows_with_nodes_and_tables() -> None:
 @pytest.mark.slow
 def test_low_soft_limit_is_raised_to_hard_limit() -> None:
     program = (
-        "from kvctl_node.runtime.fd_limits import allow_open_files; import resource;"
-        f"allow_open_files({LOW_LIMIT}, 'it'); print(resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
+        "from kvctl_node.runtime.fd_limits import ensure_fd_limit; import resource;"
+        f"ensure_fd_limit({LOW_LIMIT}, 'it'); print(resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
     )
     for hard in (LOW_LIMIT, 3 * LOW_LIMIT):
         assert run_with_fd_limit(LOW_LIMIT - 10, hard, "-c", program).stdout.strip() == str(hard)
@@ -67,8 +67,9 @@ def test_low_soft_limit_is_raised_to_hard_limit() -> None:
 @pytest.mark.slow
 def test_connection_limit_is_capped_by_hard_limit() -> None:
     program = (
-        "from kvctl_node.runtime.fd_limits import allow_connections; import resource;"
-        f"print(allow_connections(100, {LOW_LIMIT}), resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
+        "from kvctl_node.runtime.fd_limits import reserve_connection_fds; import resource;"
+        f"print(reserve_connection_fds(100, {LOW_LIMIT}),"
+        " resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
     )
     for hard, allowed in ((LOW_LIMIT, 1), (2 * LOW_LIMIT, LOW_LIMIT), (9 * LOW_LIMIT, 100)):
         found, limit = map(int, run_with_fd_limit(LOW_LIMIT, hard, "-c", program).stdout.split())
