@@ -48,6 +48,7 @@ from kvctl.engine.link_selectors import LinkSelector
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import HintKeyRow, HintKeysAnswer, PlanAnswer, ShareChange
+from kvctl_node.protocol.link_fault import LinkFault
 from tests.dashboard.scripted_feed import ScriptedFeed
 from tests.support.outdated import fail_as_outdated
 from tests.support.waiting import DEADLINE_S, async_attempts
@@ -129,7 +130,8 @@ class FakeCluster:
         self.calls.append((command, *arguments, *([options] if options else [])))
         if command in ("kill", "start", "stop", "pause", "resume", "restart"):
             return tuple(name for name in arguments if name not in self.unchanged_nodes)
-        return range(self.faults) if command == "heal" else "f1"
+        cut = LinkFault(id="f1", kind="link", links=(("n1", "n2"),), drop=True)
+        return [cut] * self.faults if command == "heal" else "f1"
 
     def _wait_or_raise(self) -> None:
         if self.gate is not None:

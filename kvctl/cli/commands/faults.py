@@ -66,6 +66,13 @@ FAULT_COLUMNS: Columns = {
     ">HITS": lambda fault: None if fault.hidden else fault.hits,
     "ENDS": format_expiry,
 }
+_HEALED_COLUMNS: Columns = {
+    "HEALED": "id",
+    "KIND": "kind",
+    ">HITS": "hits",
+    "LINKS": format_links,
+    "EFFECT": format_effect,
+}
 
 
 @command("partition", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
@@ -342,10 +349,10 @@ def heal(
 ) -> None:
     """Remove one or all injected faults.
 
-    Returns once the running nodes use the healed links again and no longer find them late, or with
-    a warning after 5 seconds (20 on Cassandra). Run `kvctl wait converged` to wait for the replicas
-    to catch up. A killed, stopped or paused node stays that way until you run `kvctl start NODE`,
-    `kvctl resume NODE` or `kvctl reset`.
+    Prints what each fault was, even if it was hidden. Returns once the running nodes use the healed
+    links again and no longer find them late, or with a warning after 5 seconds (20 on Cassandra).
+    Run `kvctl wait converged` to wait for the replicas to catch up. A killed, stopped or paused
+    node stays that way until you run `kvctl start NODE`, `kvctl resume NODE` or `kvctl reset`.
 
     Requests and other messages that are already delayed still arrive when their delay ends, so a
     write can take effect after this command returns.
@@ -362,8 +369,7 @@ def heal(
             error.hint = _revival_hint(run.engine, fault) or hint
         raise
     document = HealedDocument(healed.faults, healed.later)
-    columns: Columns = {"HEALED": "id", "KIND": "kind", ">HITS": "hits"}
-    run.out.action_result(document, Table.from_items(healed, columns), document.healed)
+    run.out.action_result(document, Table.from_items(healed, _HEALED_COLUMNS), document.healed)
     if not healed:
         run.out.note_if_table("no active faults to heal")
     if healed.later:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
-from kvctl.engine.fault_text import format_effect
+from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
@@ -82,10 +82,14 @@ def disk(view: ClusterView, line: CommandLine) -> Action:
 
 def heal(fault_id: str) -> Action:
     def perform(engine: Engine) -> ActionResult:
-        healed = len(engine.heal(fault_id))
+        healed = engine.heal(fault_id)
         if not healed:
             return ActionResult("no active faults to heal")
-        message = f"healed {pluralize(healed, 'fault')}"
+        described = "; ".join(
+            f"{fault.id} {fault.kind} {format_links(fault)} ({format_effect(fault)})"
+            for fault in healed
+        )
+        message = f"healed {pluralize(len(healed), 'fault')}: {described}"
         return ActionResult(
             message, irreversible_reason="press X to create a new partition instead"
         )

@@ -83,10 +83,15 @@ def test_faults_can_be_injected_and_healed_on_a_stopped_cluster(kvctl: Command) 
         ("f2", 8, 0),
     ]
     assert listed[0]["expires_ms"] is not None
-    assert kvctl("heal", "f2").text == "f2\tisolate\t0\n"
-    assert kvctl("heal").text == "f1\tlink\t0\n"
+    assert kvctl("heal", "f2").text == "f2\tisolate\t0\tn1<>n3 n2<>n3 n3<>n4 n3<>n5\tcut\n"
+    assert kvctl("heal").text == "f1\tlink\t0\tn1>n2\tdelays 20ms\n"
     assert kvctl("faults", "-o", "json").document == {"faults": []}
     assert kvctl("isolate", "n3").text == "f3\n", "fault IDs must not be reused"
+
+
+def test_heal_prints_what_a_hidden_fault_was(kvctl: Command) -> None:
+    assert kvctl("disk", "n2", "--delay", "700ms", "--hidden").text == "f1\n"
+    assert kvctl("heal").text == "f1\tdisk\t0\tn2\tdelays commits 700ms\n"
 
 
 def test_wait_reports_a_stopped_cluster_immediately(kvctl: Command) -> None:

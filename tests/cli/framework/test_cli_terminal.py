@@ -36,10 +36,10 @@ def test_quiet_suppresses_results_only_on_a_terminal(
     kvctl: Command, shop: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`--quiet` must not suppress piped results, because scripts rely on them."""
-    healed = Healed((LinkFault(id="f1", kind="link", links=()),), ())
+    healed = Healed((LinkFault(id="f1", kind="link", links=(("n1", "n2"),), drop=True),), ())
     monkeypatch.setattr(BuiltinEngine, "kill", lambda *_, **__: ("n1",))
     monkeypatch.setattr(Network, "heal", lambda *_: healed)
-    for command, line in {("kill", "n1"): "n1", ("heal",): "f1\tlink\t0"}.items():
+    for command, line in {("kill", "n1"): "n1", ("heal",): "f1\tlink\t0\tn1>n2\tcut"}.items():
         assert line.split()[0] in kvctl(*command, terminal=True).text
         assert kvctl(*command, "-q", terminal=True)[1:] == (b"", "")
         assert kvctl(*command, "-q").text == f"{line}\n"

@@ -65,7 +65,7 @@ def test_node_keys_act_show_their_command_and_can_be_undone(tmp_path: Path) -> N
             ("R", ("restart", "n2"), "restarted n2"),
             ("U", None, "cannot undo the last change: a restart cannot be reversed"),
             ("U", ("kill", "n2"), "killed n2"),
-            ("H", ("heal", ""), "healed 1 fault"),
+            ("H", ("heal", ""), "healed 1 fault: f1 link n1>n2 (cut)"),
         )
         dashboard.cluster.faults = 0
         await dashboard.play(("H", ("heal", ""), "no active faults to heal"))
