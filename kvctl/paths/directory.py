@@ -46,7 +46,7 @@ _KVCTL_ENTRIES = frozenset(
     | {"autoscale.json", "gateway.json", "gateway.off.json", "gateway.password", "engine"}
     | {"http-gateway.json", "http-gateway.off.json", "http-gateway.token"}
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
-    | {REMOVALS_FILE, WATCHES_FOLDER, "durability-chosen"}
+    | {REMOVALS_FILE, WATCHES_FOLDER, "durability-chosen", "history"}
 )
 _KVCTL_ENTRY_PREFIXES = (
     ".cluster.json.",
@@ -97,6 +97,8 @@ class ClusterDirectory:
         """The file that exists if `storage.durability` is deliberate, and not an old default."""
         self.operator_log_path = path / "operator.jsonl"
         """The log of the kills, pauses and other actions on the cluster's nodes."""
+        self.history_path = path / "history"
+        """The directory for the rest of the cluster's history, such as removed nodes' events."""
         self.client_load_path = path / "client-load.jsonl"
         """The log of the requests of `kvctl bench` and of the dashboard's background traffic."""
 

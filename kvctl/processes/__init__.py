@@ -9,6 +9,7 @@
 * `foreground_marker`: tells `kvctl up --fg` that its cluster was stopped.
 * `ports`: chooses and checks ports.
 * `logs` and `log_tail`: read the nodes' logs and events across rotations.
+* `former_logs`: keeps the events of removed nodes.
 * `operator_log`: records what kvctl did to the nodes.
 * `client_load`: the log of what kvctl's own load generators saw.
 * `signal_deferral`: postpones signals until a critical section ends.

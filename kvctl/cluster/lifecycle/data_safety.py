@@ -60,6 +60,7 @@ def _is_dangling_symlink(path: Path) -> bool:
 
 def save_losing_disk(state: LockedState, name: str) -> None:
     """Move a stopped node's directory to `lost+found`, where `kvctl recover` reads it."""
+    state.keep_events(name)
     path = state.directory.node(name)
     try:
         if is_missing(path):

@@ -22,6 +22,7 @@ from __future__ import annotations
 import shutil
 import signal
 from collections.abc import Iterable
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -55,7 +56,7 @@ _POLL_INTERVAL_S = 0.002
 
 
 def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
-    """Erase the data, logs and faults of all nodes, and leave each node paused or stopped.
+    """Erase all data, faults and history, and leave each node paused or stopped.
 
     The current nodes become the founding members. `quorum` supplies the R, W and mode to restore.
     """
@@ -65,7 +66,8 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
         _release_directories(state)
         for name in state.config.names:
             _empty_directory(state, name)
-        _erase_lost_found(state)
+        _erase_folder(LostFound(state.directory.path).path)
+        _erase_folder(state.directory.history_path)
         erase_log(state.directory.operator_log_path)
         erase_log(state.directory.client_load_path)
         state.record_removals({})
@@ -139,8 +141,7 @@ def _release_directories(state: LockedState) -> None:
     state.run = Registry(state.directory.home).update(state.directory.name, lambda _: run)
 
 
-def _erase_lost_found(state: LockedState) -> None:
-    path = LostFound(state.directory.path).path
+def _erase_folder(path: Path) -> None:
     try:
         if path.exists():
             shutil.rmtree(path)

@@ -15,7 +15,12 @@ import msgspec
 
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle.data_safety import save_losing_disk
-from kvctl.cluster.lifecycle.nodes import save_overruled_disks, start_nodes, stop_nodes
+from kvctl.cluster.lifecycle.nodes import (
+    record_identity,
+    save_overruled_disks,
+    start_nodes,
+    stop_nodes,
+)
 from kvctl.cluster.lost_found.removed_disks import removed_disks, unused_disk_path
 from kvctl.cluster.membership.deployment import POLL_INTERVAL_S, Deployment, LockedDeployment
 from kvctl.cluster.monitoring.admin_client import AdminClient
@@ -205,10 +210,12 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
 
     If `is_empty` is true, the directory holds nothing of value and is deleted. Otherwise it is
     moved aside: to `lost+found` after a split, and to `removed` in any other case. The node's
-    encryption key is kept, because clients associate it with the name.
+    events are kept, and so is its encryption key, because clients associate it with the name.
     """
     stop_nodes(state, (name,))
     Network(state.directory, state.caller).reveal_before_removal(name)
+    record_identity(state, name)  # The events of a later namesake must follow this node's.
+    state.keep_events(name)
     save_overruled_disks(state, (name,))
     if state.run.was_split and not is_empty:
         save_losing_disk(state, name)

@@ -23,6 +23,7 @@ from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.engine.node_selectors import select_nodes
 from kvctl.engine.operator_events import OperatorAction
+from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import (
     NodeProcess,
@@ -32,6 +33,7 @@ from kvctl.processes.discovery import (
     process_state,
     running_nodes,
 )
+from kvctl.processes.former_logs import keep_events
 from kvctl.processes.operator_log import append_action
 from kvctl.processes.polling import poll
 from kvctl.processes.supervisor import ScheduledAction
@@ -204,6 +206,13 @@ class LockedState:
                 f"cannot write {path}: {error.strerror}; `kvctl events` will not show this "
                 f"{action.name.lower()}"
             )
+
+    def keep_events(self, name: str) -> None:
+        """Save the events of a stopped node that is losing its directory, or warn the caller."""
+        try:
+            keep_events(self.directory, name)
+        except (HomeError, OSError) as error:
+            self.caller.warn(f"cannot keep the events of {name} in the cluster's history: {error}")
 
     def scheduled_actions(self) -> dict[str, ScheduledAction]:
         """Return the action of each node that has one."""
