@@ -13,9 +13,10 @@ Suggested reading order:
   view, `painter` draws the view, and `status_messages` shows messages.
 * `shell_commands`: makes each displayed `kvctl` command select the cluster on display.
 * `stall_watchdog`: marks the screen as out of date when drawing stops.
-* `terminal_app`: adapts the application to its terminal. `termination` turns SIGTERM, SIGHUP and a
-  closed terminal into a normal quit. `terminal_encoding` handles terminals that do not use UTF-8,
-  and `terminal_size` follows the size of the window.
+* `terminal_app`: adapts the application to its terminal. `termination` turns signals and a closed
+  terminal into a normal quit. `terminal_encoding` handles terminals that do not use UTF-8, and
+  `terminal_size` follows the size of the window.
+* `exit_report`: what every way of ending guarantees, and the warnings about unfinished work.
 * `guarded_app`: keeps the application running after a bug in a widget. `defects` describes the bug
   and saves its traceback.
 * `themes`: the dark and light themes, and their variants for 16 colors.

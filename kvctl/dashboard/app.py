@@ -32,6 +32,7 @@ from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.defects import DefectError
 from kvctl.dashboard.dialogs.common import EndDemoDialog
+from kvctl.dashboard.exit_report import ExitReport, ExitWarning
 from kvctl.dashboard.export import copy_rows, save_screenshot
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import Clock, Feed
@@ -45,7 +46,7 @@ from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
-from kvctl.dashboard.pasted_commands import run_pasted_commands
+from kvctl.dashboard.pasted_commands import PastedCommands
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, Palette, is_typing
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.slow_motion import POLL_INTERVAL_S, SlowMotionControl
@@ -66,6 +67,7 @@ if TYPE_CHECKING:
     from kvctl.dashboard.node_queries import Lookups
     from kvctl.engine.base import Engine
 
+SAVED_WARNING_TIMEOUT_S = 120.0
 _PRIORITY_ACTIONS = (
     *("command", "filter", "walk", "inspect_selected", "quorum"),
     *("seek", "tell_of_k", "browse", "link", "turn_narration"),
@@ -85,6 +87,8 @@ class KvctlApp(TerminalApp):
     FOOTER_KEYS: ClassVar[Sequence[str]] = keymap.FOOTER_KEYS
     starts_in_slow_motion = False
     """Whether to turn slow motion on at startup. Set this before running the application."""
+    exit_report: ExitReport | None = None
+    """The receiver of the warnings about unfinished work. Set this before running, too."""
     HORIZONTAL_BREAKPOINTS = WIDTHS
     VERTICAL_BREAKPOINTS = HEIGHTS
     CSS = """
@@ -182,6 +186,10 @@ class KvctlApp(TerminalApp):
             self.monitor, self.status, self._engine, read_only=read_only, is_demo=is_demo
         )
 
+    @cached_property
+    def _pasted_commands(self) -> PastedCommands:
+        return PastedCommands(self, self.interpreter, self.status)
+
     def _create_painter(self, *, use_symbols: bool) -> Painter:
         return Painter(
             self,
@@ -274,18 +282,37 @@ class KvctlApp(TerminalApp):
             self.run_essential_worker(self.painter.run(self._paints_per_s), name="paints")
             self.run_essential_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
             self.set_interval(POLL_INTERVAL_S, self.slow_motion.poll)
+            self.set_interval(POLL_INTERVAL_S, self._show_saved_warnings)
         if self.starts_in_slow_motion:
             self.run_worker(self.slow_motion.start(), name="slow motion")
         self.page.focus_main_widget()
         self.monitor.warn_if_truncated()
         self.call_after_refresh(self.paint)
 
-    async def on_unmount(self) -> None:
+    def _show_saved_warnings(self) -> None:
+        """Show what an earlier dashboard left undone. After a reload, it ends beside this one."""
+        for warning in self.exit_report.take_saved() if self.exit_report else ():
+            self.notify(
+                "; ".join(filter(None, (warning.message, warning.hint))),
+                title="from an earlier dashboard",
+                severity="warning",
+                timeout=SAVED_WARNING_TIMEOUT_S,
+                markup=False,
+            )
+
+    def on_unmount(self) -> None:
         self.slow_motion.close()
-        await self.traffic.close()
+
+    def finish_work(self) -> None:
+        """Finish the actions, then delete the traffic's keys, which may need restarted nodes."""
+        report, advice = self.exit_report, self.status.shell.advice
+        left = [*self.actions.finish(report.announce if report else lambda _: None)]
+        left += (*self._pasted_commands.finish(), *self.traffic.finish())
+        if report is not None:
+            report.warn([ExitWarning(item.message, advice(item.hint)) for item in left])
 
     def on_prompt_line_commands_pasted(self, event: PromptLine.CommandsPasted) -> None:
-        self.run_worker(run_pasted_commands(self, self.interpreter, self.status, event.lines))
+        self.run_worker(self._pasted_commands.run(event.lines))
 
     def on_resize(self) -> None:
         """Repaint with the columns and key hints that fit the new size."""

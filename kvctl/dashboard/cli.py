@@ -25,6 +25,7 @@ from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.asciicast import write_cast
+from kvctl.dashboard.exit_report import ExitReport
 from kvctl.dashboard.feeds.live import LiveFeed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.feeds.replay import ReplayFeed, read_recording
@@ -35,7 +36,7 @@ from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ExitCode
-from kvctl.paths import home_directory
+from kvctl.paths import cluster_directory, home_directory
 from kvctl.paths.selection import is_temporary_home
 from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
 from kvctl.text.plural import pluralize
@@ -122,7 +123,11 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
     )
     if look.web:
         title = f"kvctl dashboard: {look.replay or cluster}"
-        serve(command, port=look.port or DEFAULT_PORT, title=title, announce=run.out.note)
+        try:
+            serve(command, port=look.port or DEFAULT_PORT, title=title, announce=run.out.note)
+        finally:
+            report = _exit_report(run, cluster)
+            report.warn(report.take_saved())
     elif look.replay is not None and look.cast is not None:
         _export_cast(run, command, look.replay, look.cast)
     return ExitCode.DONE
@@ -161,21 +166,16 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
             read_only=options.read_only,
         )
         application.starts_in_slow_motion = options.slow_motion
-        resources.callback(_warn_of_unfinished_work, run, application)
+        application.exit_report = _exit_report(run, name)
         application.run()
     return ExitCode.DONE
 
 
-def _warn_of_unfinished_work(run: Invocation, application: KvctlApp) -> None:
-    shell = application.status.shell
-    for task in application.actions.unfinished_tasks:
-        if task.quit_note is not None:
-            run.out.warn(task.quit_note, hint=shell.advice(task.quit_hint))
-    if (prefix := application.traffic.leftover_prefix) is not None:
-        run.out.warn(
-            f"some keys written by background traffic (prefix '{prefix}') may still exist",
-            hint=shell.advice(f"when all nodes are up, run `kvctl del --prefix {prefix}`"),
-        )
+def _exit_report(run: Invocation, cluster: str) -> ExitReport:
+    """Return the report for a cluster's name or URL. `cluster` is "" for a replay."""
+    is_local = cluster and "://" not in cluster
+    folder = cluster_directory(cluster).path / "dashboard-warnings" if is_local else None
+    return ExitReport(run.out, folder)
 
 
 def _export_cast(run: Invocation, command: str, replay: Path, out: Path) -> None:

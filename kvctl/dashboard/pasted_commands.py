@@ -9,32 +9,53 @@ from textual.app import App
 
 from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.text.plural import pluralize
 
 
-async def run_pasted_commands(
-    app: App[None], interpreter: CommandInterpreter, status: StatusReporter, lines: Sequence[str]
-) -> None:
-    """Confirm the commands, then run them in order until one fails or is canceled.
+class PastedCommands:
+    """Runs pasted commands, and remembers those that are still waiting for their turn."""
 
-    Comment lines are skipped. Call this function in a Textual worker.
-    """
-    commands = [line for line in lines if not line.startswith("#")]
-    if not commands:
-        status.show("the pasted text contains only comments", DIM)
-        return
-    total = pluralize(len(commands), "pasted command")
-    preview = [f"Run {total} in order?", *(f"  {command}" for command in commands)]
-    if not await app.push_screen_wait(ConfirmDialog((), preview, is_harmless=True)):
-        status.show("canceled", DIM)
-        return
-    for number, command in enumerate(commands, 1):
-        outcome = asyncio.Queue[bool]()
-        interpreter.run(command, outcome.put_nowait)
-        if not await outcome.get():
-            status.prefix(f"stopped at command {number} of {len(commands)}")
+    def __init__(
+        self, app: App[None], interpreter: CommandInterpreter, status: StatusReporter
+    ) -> None:
+        self._app = app
+        self._interpreter = interpreter
+        self._status = status
+        self._waiting: list[str] = []
+
+    async def run(self, lines: Sequence[str]) -> None:
+        """Confirm the commands, then run them in order until one fails or is canceled.
+
+        Comment lines are skipped. Call this method in a Textual worker.
+        """
+        status, commands = self._status, [line for line in lines if not line.startswith("#")]
+        if not commands:
+            status.show("the pasted text contains only comments", DIM)
             return
-        await asyncio.sleep(0)  # Lab steps finish without yielding to the event loop.
-    status.prefix(f"ran {total}")
+        total = pluralize(len(commands), "pasted command")
+        preview = [f"Run {total} in order?", *(f"  {command}" for command in commands)]
+        if not await self._app.push_screen_wait(ConfirmDialog((), preview, is_harmless=True)):
+            status.show("canceled", DIM)
+            return
+        self._waiting += commands
+        for number, command in enumerate(commands, 1):
+            self._waiting.remove(command)
+            outcome = asyncio.Queue[bool]()
+            self._interpreter.run(command, outcome.put_nowait)
+            if not await outcome.get():
+                for skipped in commands[number:]:
+                    self._waiting.remove(skipped)
+                status.prefix(f"stopped at command {number} of {len(commands)}")
+                return
+            await asyncio.sleep(0)  # Lab steps finish without yielding to the event loop.
+        status.prefix(f"ran {total}")
+
+    def finish(self) -> list[ExitWarning]:
+        """Report the commands that a quit has kept from running."""
+        if not self._waiting:
+            return []
+        total = pluralize(len(self._waiting), "pasted command")
+        return [ExitWarning(f"{total} did not run, starting with {self._waiting[0]!r}")]

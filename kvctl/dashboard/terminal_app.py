@@ -15,7 +15,6 @@ from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.terminal_encoding import use_terminal_encoding
 from kvctl.dashboard.termination import ignore_needless_resumes, quit_on_termination
 from kvctl.dashboard.themes import css_variables, has_16_colors, install_themes, theme_filters
-from kvctl.dashboard.web.launch import exit_with_server
 from kvctl.dashboard.widgets.terminal_compat import AsciiFilter
 from kvctl.terminal.display import UTF8, limited_encoding
 
@@ -34,16 +33,26 @@ class TerminalApp(GuardedApp):
         self.set_class(self.is_ascii, "-ascii")
 
     async def run_async(self, **options: Any) -> None:
-        """Run until the user quits or the process receives SIGTERM or SIGHUP."""
+        """Run until the user quits or a signal arrives, and then call `finish_work`."""
         if IN_BROWSER:
             await super().run_async(**options)
             return
         with quit_on_termination(self.exit), use_terminal_encoding():
-            await super().run_async(**options)
+            try:
+                await super().run_async(**options)
+            finally:
+                self.finish_work()
+
+    def finish_work(self) -> None:
+        """Finish what the user has started. The screen is gone, and signals have no effect."""
 
     def get_driver_class(self) -> type[Driver]:
-        """Replace Textual's driver for terminals with one that follows every resize."""
+        """Replace Textual's drivers for a terminal and for a browser tab."""
         driver = super().get_driver_class()
+        if driver.__name__ == "WebDriver":
+            from kvctl.dashboard.web.tab_driver import TabDriver  # noqa: PLC0415 - fast startup
+
+            return TabDriver
         if IN_BROWSER or driver.__name__ != "LinuxDriver":
             return driver
         from kvctl.dashboard.terminal_size import TerminalSizeDriver  # noqa: PLC0415 - not in a browser
@@ -62,7 +71,5 @@ class TerminalApp(GuardedApp):
     def on_mount(self) -> None:
         # Redraw after a suspend, because the shell's output has overwritten the screen.
         self.app_resume_signal.subscribe(self, lambda _: self.refresh(layout=True))
-        if self.is_web:
-            exit_with_server()
-        elif not (IN_BROWSER or self.is_headless):
+        if not (IN_BROWSER or self.is_web or self.is_headless):
             ignore_needless_resumes()

@@ -1,4 +1,4 @@
-"""Handling of SIGTERM, SIGHUP and a closed terminal as a normal quit, and of SIGCONT."""
+"""Handling of SIGINT, SIGTERM, SIGHUP and a closed terminal as a normal quit, and of SIGCONT."""
 
 from __future__ import annotations
 
@@ -23,20 +23,21 @@ _LOCAL_MODES = 3
 
 @contextmanager
 def quit_on_termination(exit_app: Callable[[], object]) -> Iterator[None]:
-    """Call `exit_app` in the running event loop on SIGTERM or SIGHUP, or when the terminal closes.
+    """Call `exit_app` in the running event loop on a signal to stop, or if the terminal closes.
 
-    A second SIGTERM ends the process at once, and a signal that is ignored, as under `nohup`, stays
-    ignored. A terminal can close without a signal, as it does under a script that traps SIGHUP.
+    No SIGINT, SIGTERM or SIGHUP interrupts the block, however often it is sent. SIGINT raises
+    `KeyboardInterrupt` after the block. A signal that is ignored, as under `nohup`, stays ignored.
+    A terminal can close without a signal, as it does under a script that traps SIGHUP.
     """
     if threading.current_thread() is not threading.main_thread():
         yield
         return
     loop = asyncio.get_running_loop()
     terminals = [descriptor for descriptor in _OUTPUTS if os.isatty(descriptor)]
+    received = set[int]()
 
     def handle(number: int, frame: FrameType | None) -> None:
-        if number == signal.SIGTERM:
-            signal.signal(number, signal.SIG_DFL)
+        received.add(number)
         _detach_from_closed(terminals)
         loop.call_soon_threadsafe(exit_app)
 
@@ -47,7 +48,7 @@ def quit_on_termination(exit_app: Callable[[], object]) -> Iterator[None]:
 
     before = {
         number: signal.signal(number, handle)
-        for number in (signal.SIGTERM, signal.SIGHUP)
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         if signal.getsignal(number) is not signal.SIG_IGN
     }
     watcher = loop.create_task(watch_terminal())
@@ -59,11 +60,13 @@ def quit_on_termination(exit_app: Callable[[], object]) -> Iterator[None]:
         _detach_from_closed(terminals)
         for number, handler in before.items():
             signal.signal(number, handler)
+    if signal.SIGINT in received:
+        raise KeyboardInterrupt
 
 
 def _detach_from_closed(terminals: list[int]) -> bool:
     """Redirect the outputs whose terminal has closed to /dev/null. Return True if there are any."""
-    closed = [descriptor for descriptor in terminals if _has_closed(descriptor)]
+    closed = [descriptor for descriptor in terminals if has_closed(descriptor)]
     for descriptor in closed:
         with Path(os.devnull).open("wb") as null:
             os.dup2(null.fileno(), descriptor)
@@ -72,8 +75,8 @@ def _detach_from_closed(terminals: list[int]) -> bool:
     return bool(closed)
 
 
-def _has_closed(terminal: int) -> bool:
-    """Return True if a descriptor that was a terminal no longer leads to one.
+def has_closed(terminal: int) -> bool:
+    """Return True if a descriptor does not lead to a terminal, or no longer does.
 
     On macOS, `isatty` stays true after the terminal has closed, but even an empty write fails.
     """

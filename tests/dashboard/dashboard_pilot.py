@@ -460,7 +460,10 @@ def run_app(
             await dashboard.settle()
             await scenario(dashboard)
 
-    asyncio.run(run())
+    try:
+        asyncio.run(run())
+    finally:
+        app.finish_work()
 
 
 def assert_snapshot(name: str, text: str) -> None:

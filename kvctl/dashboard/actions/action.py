@@ -54,6 +54,8 @@ class Task(NamedTuple):
     """The name of a kind of task of which only one may run at a time."""
     locks_nodes: bool = False
     """Whether the task holds the cluster's lock, which node and membership commands also need."""
+    is_awaited: bool = False
+    """Whether quitting waits for the task, which must then have a short timeout."""
     quit_note: str | None = None
     """The warning to print if the dashboard quits before the task ends."""
     quit_hint: str = ""

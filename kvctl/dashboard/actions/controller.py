@@ -4,13 +4,15 @@ A key press or command becomes an `Action`. Actions run one at a time in a worke
 never blocks and "kill, then undo" happens in that order. An action needs confirmation if it would
 cost ranges their read or write quorum, or would write a value that the user did not type. Other
 actions run immediately and report how to undo them. An action that the engine does not support is
-refused, and the long part of an action runs as a task beside the queue.
+refused, and the long part of an action runs as a task beside the queue. A confirmed action does not
+depend on the event loop, so it also runs if the dashboard quits first (see `exit_report`).
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
@@ -22,22 +24,24 @@ from kvctl.analysis.cluster_view.observation import NodeSilent, ProcessStatus
 from kvctl.dashboard.actions.action import (
     Action,
     ActionResult,
-    Task,
+    OnProgress,
     predict_quorum_loss,
     recheck_confirmation,
 )
 from kvctl.dashboard.actions.context_menu import Menu
 from kvctl.dashboard.actions.syntax import check_capabilities
-from kvctl.dashboard.actions.tasks import TaskRunner, run_in_thread
+from kvctl.dashboard.actions.tasks import TaskRunner, failure_warning, run_in_thread
 from kvctl.dashboard.actions.undo import Change, UndoStack
 from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog, ReportDialog
+from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.screens import Dialog, DialogResult, is_typing
 from kvctl.dashboard.status_messages import RUN_IN_SHELL, StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
+from kvctl.text.escaping import shell_join
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
@@ -57,9 +61,8 @@ class ActionRunner(Protocol):
     is_read_only: bool
     """Whether the dashboard cannot change the cluster."""
 
-    @property
-    def unfinished_tasks(self) -> Sequence[Task]:
-        """The long operations that are running, or that were running when the dashboard quit."""
+    def finish(self, announce: OnProgress) -> Iterable[ExitWarning]:
+        """Wait for the confirmed actions after a quit, and report whatever is left undone."""
 
     def submit(self, action: Action) -> None:
         """Run an action, asking for confirmation first if needed."""
@@ -81,11 +84,13 @@ class ReplayActionRunner:
     """Rejects every action, because there is no cluster."""
 
     is_read_only = True
-    unfinished_tasks: Sequence[Task] = ()
 
     def __init__(self, monitor: FeedMonitor, status: StatusReporter) -> None:
         self._monitor = monitor
         self._status = status
+
+    def finish(self, announce: OnProgress) -> Iterable[ExitWarning]:
+        return ()
 
     def submit(self, action: Action) -> None:
         notify_read_only(self._status, self._monitor, action)
@@ -135,16 +140,28 @@ class EngineActionRunner:
         # The tip is about killing nodes.
         self._usage_marker = usage_marker if self._supports(Capability.NODE_CONTROL) else None
         self._undo_stack = UndoStack(status, self.submit)
-        self._in_flight = 0
-        """Number of unfinished actions."""
-        self._action_lock = asyncio.Lock()
+        self._in_flight: dict[Future[ActionResult], Action] = {}
+        """The confirmed actions whose result has not been reported, oldest first."""
+        self._report_lock = asyncio.Lock()
         # The old cluster's changes do not apply to the new one.
         monitor.on_cluster_erased(self._undo_stack.clear)
 
-    @property
-    def unfinished_tasks(self) -> Sequence[Task]:
-        """The long operations that are running, or that were running when the dashboard quit."""
-        return self._tasks.running
+    def finish(self, announce: OnProgress) -> Iterator[ExitWarning]:
+        """Wait for the confirmed actions after a quit, and report whatever is left undone."""
+        unstarted = []
+        for outcome, action in self._in_flight.items():
+            if action.is_read_only:
+                continue
+            name = f"`{shell_join(*action.words)}`" if action.words else "a write"
+            if not outcome.done():
+                announce(f"waiting for {name} to finish...")
+            if (exception := outcome.exception() or outcome.result().error) is not None:
+                yield failure_warning(name, exception)
+            elif outcome.result().follow_up is not None:
+                yield ExitWarning(f"{name} changed nothing, because it needed a confirmation")
+            elif (task := outcome.result().task) is not None:
+                unstarted.append(task)
+        yield from self._tasks.finish(unstarted, announce)
 
     def _supports(self, capability: Capability) -> bool:
         return capability in self._engine.capabilities
@@ -186,7 +203,7 @@ class EngineActionRunner:
         """
         if self._in_flight:
             self._status.show("the previous action is still in progress", DIM)
-        return self._in_flight > 0
+        return bool(self._in_flight)
 
     def submit(self, action: Action, undoes: Change | None = None) -> None:
         """Run an action, asking for confirmation first if needed.
@@ -213,8 +230,9 @@ class EngineActionRunner:
                 action.on_done(False)
                 return
             self._status.show("in progress...", DIM, command=action.words, sticky=True)
-            self._in_flight += 1
-            self._app.run_worker(self._execute(action, undoes))
+            outcome = run_in_thread(partial(self._perform, action), after=list(self._in_flight))
+            self._in_flight[outcome] = action
+            self._app.run_worker(self._follow(outcome, undoes))
 
         if after is None and not action.preview:
             on_confirmation(True)
@@ -239,11 +257,18 @@ class EngineActionRunner:
         else:
             self._app.push_screen(dialog, callback)
 
-    async def _execute(self, action: Action, undoes: Change | None) -> None:
-        """Run an action after all earlier ones have finished, and report its result."""
+    async def _follow(self, outcome: Future[ActionResult], undoes: Change | None) -> None:
+        """Report the result of an action after those of all earlier ones."""
+        async with self._report_lock:
+            with suppress(Exception):  # `outcome.result` raises it again.
+                await asyncio.wrap_future(outcome)
+        if not self._app.is_running:
+            return
+        action = self._in_flight.pop(outcome)
         try:
-            async with self._action_lock:
-                result = await run_in_thread(partial(self._perform, action))
+            result = outcome.result()
+            if result.task is not None:
+                self._tasks.check_can_start(result.task)
         except Exception as error:  # noqa: BLE001 - reported to the user
             for page in self._app.query(Page):
                 page.on_refused(action)
@@ -253,8 +278,6 @@ class EngineActionRunner:
                 self._undo_stack.on_failure(undoes, as_store_error(error))
             action.on_done(False)
             return
-        finally:
-            self._in_flight -= 1
         if undoes is None:
             self._undo_stack.record(action, result)
         else:
@@ -293,10 +316,7 @@ class EngineActionRunner:
     def _perform(self, action: Action) -> ActionResult:
         """Perform an action in the calling thread, with an engine of its own."""
         with closing(self._open_engine()) as engine:
-            result = action.perform(engine)
-        if result.task is not None:
-            self._tasks.check_can_start(result.task)
-        return result
+            return action.perform(engine)
 
 
 def notify_read_only(

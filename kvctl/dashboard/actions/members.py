@@ -188,8 +188,8 @@ def wipe(node: str) -> Action:
         f"wiping and rebuilding {node}",
         run,
         locks_nodes=True,
-        quit_note=f"the rebuild of {node} was interrupted",
-        quit_hint=f"run `kvctl start {node}` to finish it",
+        quit_note=f"the wipe and rebuild of {node} may be incomplete",
+        quit_hint=f"run `kvctl start {node}` to finish any rebuild",
     )
 
     def perform(engine: Engine, *, force: bool) -> ActionResult:

@@ -21,13 +21,7 @@ def reset() -> Action:
         outcome = "the cluster is ready, with no faults; its data was kept"
         return "; ".join((outcome, *report.warnings))
 
-    task = Task(
-        "resetting the cluster",
-        run,
-        locks_nodes=True,
-        quit_note="the reset may be incomplete",
-        quit_hint="run `kvctl reset` to finish it",
-    )
+    task = Task("resetting the cluster", run, locks_nodes=True, is_awaited=True)
     started = ActionResult(
         "healing all faults and starting all nodes",
         irreversible_reason="a reset cannot be reversed",

@@ -10,17 +10,19 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
-from concurrent.futures import Future
+from collections import deque
+from collections.abc import Callable, Collection, Iterator, Sequence
+from concurrent.futures import Future, wait
 from contextlib import closing
 from threading import Thread
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from rich.text import Text
 from textual.app import App
 
-from kvctl.dashboard.actions.action import Action, Task
+from kvctl.dashboard.actions.action import Action, OnProgress, Task
 from kvctl.dashboard.defects import as_store_error
+from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.status_bar import MESSAGE_TIMEOUT_S
@@ -42,19 +44,19 @@ class TaskRunner:
         self._app = app
         self._status = status
         self._open_engine = open_engine
-        self.running: tuple[Task, ...] = ()
-        """The unfinished tasks. After the dashboard quits, these are the ones it left behind."""
+        self._running: dict[Future[str], Task] = {}
+        """The tasks whose end has not been reported, by outcome."""
 
     def check_can_start(self, task: Task) -> None:
         """Raise `ContradictionError` if another task in the same group is running."""
-        if task.group is not None and any(other.group == task.group for other in self.running):
+        if task.group is not None and task.group in (t.group for t in self._running.values()):
             raise ContradictionError(
                 f"another {task.group} is in progress", hint="wait for it to finish"
             )
 
     def check_unlocked(self, command: str) -> None:
         """Raise `ContradictionError` if `command` would have to wait for a task's lock."""
-        for task in self.running:
+        for task in self._running.values():
             if task.locks_nodes:
                 raise ContradictionError(
                     f"cannot run `{command}` while {task.label}", hint="wait for it to finish"
@@ -62,32 +64,52 @@ class TaskRunner:
 
     def start(self, action: Action, task: Task) -> None:
         """Run the task of `action`, and call `action.on_done` when it ends."""
-        self.running += (task,)
-        self._app.run_worker(self._run(action, task), name="task")
+        progress = deque([""], maxlen=1)
+        outcome = self._start_thread(task, progress.append)
+        self._app.run_worker(self._follow(action, outcome, lambda: progress[0]), name="task")
 
-    async def _run(self, action: Action, task: Task) -> None:
-        progress, started_s = "", time.monotonic()
-
-        def on_progress(text: str) -> None:
-            nonlocal progress
-            progress = text
-
+    def _start_thread(self, task: Task, on_progress: OnProgress) -> Future[str]:
         def run() -> str:
             with closing(self._open_engine()) as engine:
                 return task.run(engine, on_progress)
 
-        line = TextPane(_progress_text(task, progress, 0))
-        await self._app.query_one("#bottom").mount(line, before="#notice")
         outcome = run_in_thread(run)
+        self._running[outcome] = task
+        return outcome
+
+    def finish(self, unstarted: Sequence[Task], announce: OnProgress) -> Iterator[ExitWarning]:
+        """Wait for the tasks that quitting awaits, and yield a warning for each that is left."""
+        for task in unstarted:
+            if task.is_awaited:
+                self._start_thread(task, lambda _: None)
+            elif task.quit_note is not None:
+                yield ExitWarning(task.quit_note, task.quit_hint)
+        for outcome, task in self._running.items():
+            if task.is_awaited and not outcome.done():
+                announce(f"{task.label}...")
+                wait([outcome])
+            if not outcome.done():
+                if task.quit_note is not None:
+                    yield ExitWarning(task.quit_note, task.quit_hint)
+            elif (exception := outcome.exception()) is not None:
+                yield failure_warning(task.label, exception)
+
+    async def _follow(
+        self, action: Action, future: Future[str], progress: Callable[[], str]
+    ) -> None:
+        task, started_s = self._running[future], time.monotonic()
+        line = TextPane(_progress_text(task, progress(), 0))
+        await self._app.query_one("#bottom").mount(line, before="#notice")
+        outcome = asyncio.wrap_future(future)
         try:
             while not outcome.done():
-                line.show(_progress_text(task, progress, time.monotonic() - started_s))
+                line.show(_progress_text(task, progress(), time.monotonic() - started_s))
                 await asyncio.wait([outcome], timeout=REFRESH_S)
         finally:
-            outcome.cancel()  # On quit, discard the result of the thread.
-        self.running = tuple(other for other in self.running if other is not task)
+            outcome.cancel()  # On quit, `finish` reports the result of the thread.
         if not self._app.is_running:
             return
+        del self._running[future]
         try:
             self._status.show(self._status.shell.advice(outcome.result()), OK, command=action.words)
         except Exception as exception:  # noqa: BLE001 - reported to the user
@@ -103,15 +125,25 @@ class TaskRunner:
         await line.remove()
 
 
-def run_in_thread(function: Callable[[], _Result]) -> asyncio.Future[_Result]:
-    """Call `function` in a daemon thread, so that quitting does not have to wait for it.
+def failure_warning(what: str, exception: BaseException) -> ExitWarning:
+    """Describe a failure that came too late for the status bar."""
+    assert isinstance(exception, Exception)
+    error = as_store_error(exception)
+    return ExitWarning(f"{what} failed: {error.message}", error.hint)
 
-    An `OSError`, as on a full disk, becomes a `HomeError`, which the caller reports.
+
+def run_in_thread(
+    function: Callable[[], _Result], after: Collection[Future[Any]] = ()
+) -> Future[_Result]:
+    """Call `function` in a daemon thread once the futures in `after` are done.
+
+    The call cannot be canceled. An `OSError`, as on a full disk, becomes a `HomeError`.
     """
     result = Future[_Result]()
     result.set_running_or_notify_cancel()
 
     def run() -> None:
+        wait(after)
         try:
             result.set_result(function())
         except OSError as error:
@@ -121,7 +153,7 @@ def run_in_thread(function: Callable[[], _Result]) -> asyncio.Future[_Result]:
             result.set_exception(error)
 
     Thread(target=run, name="action", daemon=True).start()
-    return asyncio.wrap_future(result)
+    return result
 
 
 def _progress_text(task: Task, progress: str, elapsed_s: float) -> Text:

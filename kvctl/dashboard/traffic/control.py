@@ -18,6 +18,7 @@ from textual.app import App
 from kvctl.bench.progress import Snapshot
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.dashboard.actions.controller import notify_read_only
+from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import ClientLoadFeed
 from kvctl.dashboard.model.fault_summary import lettered_sides
@@ -186,11 +187,15 @@ class TrafficControl:
             self._running.stop()
             self._status.show("stopping background traffic...", DIM)
 
-    async def close(self) -> None:
-        """Stop the traffic, and wait briefly for its keys to be deleted."""
+    def finish(self) -> list[ExitWarning]:
+        """Stop the traffic, wait briefly for its keys to be deleted, and report any that remain."""
         if self._running is not None:
             self._running.stop(retry=False)
-            await asyncio.to_thread(self._running.join, QUIT_TIMEOUT_S)
+            self._running.join(QUIT_TIMEOUT_S)
+        if (prefix := self.leftover_prefix) is None:
+            return []
+        message = f"some keys written by background traffic (prefix '{prefix}') may still exist"
+        return [ExitWarning(message, f"when all nodes are up, run `kvctl del --prefix {prefix}`")]
 
     def _abandon(self) -> None:
         for client in self._running.clients.values() if self._running else ():

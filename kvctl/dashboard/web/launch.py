@@ -8,21 +8,16 @@ from __future__ import annotations
 
 import os
 import shlex
-import signal
 import sys
-import threading
-import time
 from collections.abc import Callable
 from importlib.util import find_spec
 
 from kvctl.dashboard.web.origin_policy import HOST
 from kvctl.errors import KvctlError
-from kvctl.terminal.streams import wait_for_hangup
 from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import InvalidRequestError
 
 DEFAULT_PORT = 8765
-STANDARD_INPUT = 0
 
 
 class WebServerError(KvctlError):
@@ -75,21 +70,3 @@ def serve(command: str, *, port: int, title: str, announce: Callable[[str], None
             f"cannot listen on {HOST}:{port}: {os.strerror(error.errno or 0).lower()}",
             hint="choose another port with --port",
         ) from error
-
-
-def exit_with_server() -> None:
-    """Make this browser tab's process exit as soon as the web server does.
-
-    A killed server cannot stop its child processes. A separate thread watches for its exit, because
-    the event loop may be busy with a burst of resizes or blocked on output that is never read.
-    There is nothing to clean up, so SIGTERM is also set to end the process immediately.
-    """
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    threading.Thread(target=_exit_when_stdin_closes, name="server", daemon=True).start()
-
-
-def _exit_when_stdin_closes() -> None:
-    # On macOS, incoming data can end the wait early or hide a later hangup, so poll repeatedly.
-    while not wait_for_hangup(STANDARD_INPUT, timeout_s=1.0):
-        time.sleep(0.01)
-    os._exit(0)

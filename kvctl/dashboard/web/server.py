@@ -5,9 +5,14 @@ This module requires the optional `textual-serve` package.
 
 from __future__ import annotations
 
+import asyncio
 import secrets
+import shlex
+import signal
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
+import psutil
 from aiohttp import web
 from textual_serve.server import Server
 
@@ -21,6 +26,7 @@ from kvctl.dashboard.web.origin_policy import (
 )
 
 SHUTDOWN_S = 1.0
+_POLL_INTERVAL_S = 0.1
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -33,11 +39,28 @@ class GuardedServer(Server):
         super().__init__(
             f"exec {command}", host=HOST, port=port, title=title, public_url=PLACEHOLDER_URL
         )
+        self._arguments = shlex.split(command)[1:]
         self._token = secrets.token_hex(24)
         self.url = f"http://{HOST}:{port}/?token={self._token}"
 
     async def on_startup(self, app: web.Application) -> None:
         """Suppress the base class's startup banner."""
+
+    async def on_shutdown(self, app: web.Application) -> None:
+        """Ask each tab's process to quit, and wait until all have finished their actions."""
+        for tab in self._tabs():
+            with suppress(psutil.NoSuchProcess):
+                tab.terminate()
+        while self._tabs():
+            await asyncio.sleep(_POLL_INTERVAL_S)
+
+    def _tabs(self) -> list[psutil.Process]:
+        tabs = []
+        for child in psutil.Process().children():
+            with suppress(psutil.NoSuchProcess):
+                if child.cmdline()[1:] == self._arguments:
+                    tabs.append(child)
+        return tabs
 
     async def make_app(self) -> web.Application:
         """Create the web application with the origin check as middleware."""
@@ -76,7 +99,7 @@ class GuardedServer(Server):
 def run_server(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
     """Serve until a signal arrives, and then raise `KeyboardInterrupt`."""
     server = GuardedServer(command, port=port, title=title)
-    with interrupt_on_termination():
+    with interrupt_on_termination(signal.SIGINT):
         web.run_app(
             server.make_app(),
             host=HOST,

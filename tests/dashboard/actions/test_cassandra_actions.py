@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from kvctl.dashboard.actions import tasks
 from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.node_survey import Survey
@@ -124,6 +125,11 @@ def run(
     return app
 
 
+def warnings_of(app: KvctlApp) -> list[ExitWarning]:
+    """Return the warnings of a dashboard that has quit."""
+    return list(app.actions.finish(pytest.fail))
+
+
 async def start(dashboard: Dashboard, keys: str, progress: str) -> None:
     """Press a key, answer its confirmation dialog if it has one, and wait for the progress line."""
     first, *answer = keys.split()
@@ -175,9 +181,8 @@ def test_a_read_only_dashboard_only_reads(cluster: FakeCassandra) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for keys in (":put a 1", ":del a", "A", "D", "W", "F", "T"):
             await dashboard.play((":get a", None, "a: hello"), (keys, None, "is read-only"))
-        assert not dashboard.app.actions.unfinished_tasks
 
-    run(scenario, cluster, read_only=True)
+    assert not warnings_of(run(scenario, cluster, read_only=True))
 
 
 @pytest.mark.ci
@@ -208,17 +213,15 @@ def test_a_long_action_does_not_block_other_actions(cluster: FakeCassandra, name
         cluster.finish.set()
         await dashboard.until(lambda: result in dashboard.notice and progress not in dashboard.text)
 
-    assert not run(scenario, cluster).actions.unfinished_tasks
+    assert not warnings_of(run(scenario, cluster))
 
 
 @pytest.mark.sample(every=3)
 @pytest.mark.parametrize("name", LONG_ACTIONS)
 def test_quitting_does_not_wait_for_a_long_action(cluster: FakeCassandra, name: str) -> None:
     keys, progress, _, hint = LONG_ACTIONS[name]
-    (task,) = run(
-        lambda dashboard: start(dashboard, keys, progress), cluster
-    ).actions.unfinished_tasks
-    assert hint in task.quit_hint
+    [warning] = warnings_of(run(lambda dashboard: start(dashboard, keys, progress), cluster))
+    assert hint in warning.hint
 
 
 @pytest.mark.ci
@@ -232,7 +235,7 @@ def test_a_failure_stays_visible_after_the_next_action(cluster: FakeCassandra, n
         await dashboard.play(("H", ("heal", ""), "healed 1 fault"))
         assert re.search("failed: .*n2 died", dashboard.text)
 
-    assert not run(scenario, cluster).actions.unfinished_tasks
+    assert not warnings_of(run(scenario, cluster))
 
 
 @pytest.mark.ci
@@ -241,7 +244,7 @@ def test_only_one_repair_runs_at_a_time(cluster: FakeCassandra) -> None:
         await start(dashboard, *LONG_ACTIONS["repair"][:2])
         await dashboard.play((":repair n2", None, "another repair or comparison is in progress"))
 
-    assert len(run(scenario, cluster).actions.unfinished_tasks) == 1
+    assert len(warnings_of(run(scenario, cluster))) == 1
 
 
 @pytest.mark.ci

@@ -33,6 +33,7 @@ BROWSER_VARIABLE = "KVCTL_TEST_BROWSER"
 """
 REBOUND_HOST = "rebound.example"
 """A host name that the browser resolves to loopback, to simulate DNS rebinding."""
+_CONTROL = 2
 _FLAGS = (
     "--headless",
     *(["--no-sandbox"] if os.geteuid() == 0 else []),  # Its sandbox refuses to run as root.
@@ -200,6 +201,22 @@ class Browser:
         """Press a printable key."""
         await self.call("Input.dispatchKeyEvent", type="keyDown", key=key, text=key)
         await self.call("Input.dispatchKeyEvent", type="keyUp", key=key)
+
+    async def type(self, text: str) -> None:
+        """Press the key of each character. A carriage return is the Enter key."""
+        for key in text:
+            await (self.press_chord("Enter", 13) if key == "\r" else self.press(key))
+
+    async def press_chord(self, key: str, code: int, *, ctrl: bool = False) -> None:
+        """Press a key by its virtual key code, which also triggers the browser's shortcuts."""
+        for kind in ("rawKeyDown", "keyUp"):
+            await self.call(
+                "Input.dispatchKeyEvent",
+                type=kind,
+                key=key,
+                windowsVirtualKeyCode=code,
+                modifiers=_CONTROL if ctrl else 0,
+            )
 
     async def until_true(self, expression: str) -> None:
         """Wait until a JavaScript expression is true."""

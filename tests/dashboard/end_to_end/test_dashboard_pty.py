@@ -154,7 +154,7 @@ def test_app_quits_although_it_draws_a_lot_after_its_terminal_has_closed() -> No
     program = """
 import time
 from textual.app import App
-from kvctl.dashboard.termination import _has_closed, quit_on_termination
+from kvctl.dashboard.termination import has_closed, quit_on_termination
 
 class Flood(App):
     async def run_async(self, **options):
@@ -163,7 +163,7 @@ class Flood(App):
 
     def on_key(self):
         self._driver.write("waiting")
-        while not _has_closed(2):
+        while not has_closed(2):
             time.sleep(0.01)
         for _ in range(1000):  # This is more than Textual's output queue holds.
             self._driver.write("x" * 100)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import re
 import shlex
 import signal
@@ -70,7 +71,7 @@ def test_missing_textual_serve_is_reported_with_an_install_hint(
 ) -> None:
     monkeypatch.setattr(launch, "find_spec", lambda _: None)
     with pytest.raises(InvalidRequestError) as caught:
-        launch.serve("true", port=8765, title="kvctl", announce=print)
+        launch.serve("true dashboard", port=8765, title="kvctl", announce=print)
     assert "'textual-serve>=" in caught.value.hint
 
 
@@ -80,7 +81,9 @@ def test_port_in_use_is_reported_before_serving() -> None:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         with pytest.raises(launch.WebServerError) as caught:
-            launch.serve("true", port=taken.getsockname()[1], title="kvctl", announce=print)
+            launch.serve(
+                "true dashboard", port=taken.getsockname()[1], title="kvctl", announce=print
+            )
     assert "--port" in caught.value.hint
 
 
@@ -91,7 +94,7 @@ def test_the_page_needs_the_token_and_works_on_any_port(host: str) -> None:
 
     from kvctl.dashboard.web.server import GuardedServer
 
-    server = GuardedServer("true", port=8765, title="kvctl")
+    server = GuardedServer("true dashboard", port=8765, title="kvctl")
     token = server.url.partition("?token=")[2]
 
     async def browse() -> None:
@@ -110,43 +113,56 @@ def test_the_page_needs_the_token_and_works_on_any_port(host: str) -> None:
 
 
 BUSY_TAB = """
-import os, sys
-from kvctl.dashboard.web.launch import exit_with_server
-exit_with_server()
-os.write(1, b"busy")
-os.set_blocking(2, True)
-while True:
-    os.write(2, bytes(65536))  # Blocks, because the pipe is never read.
+import sys
+from kvctl.dashboard.terminal_app import TerminalApp
+
+class Flood(TerminalApp):
+    def on_ready(self):
+        self._driver.write("busy")
+        for _ in range(100):
+            self._driver.write("x" * 65536)  # The pipe fills up, because it is never read.
+
+    def finish_work(self):
+        print("finished", file=sys.stderr)
+
+Flood(ascii=False).run()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["server gone", "SIGTERM"])
-def test_blocked_tab_process_exits_on_server_exit_or_sigterm(how: str) -> None:
-    tab = subprocess.Popen(
+def test_a_tab_whose_output_is_not_read_still_quits_normally(how: str) -> None:
+    with subprocess.Popen(
         [sys.executable, "-c", BUSY_TAB],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-    )
-    assert tab.stdin and tab.stdout and tab.stderr
-    try:
-        assert tab.stdout.read(4) == b"busy"
-        if how == "SIGTERM":
-            tab.terminate()
-        else:
-            tab.stdin.close()
-        tab.wait(DEADLINE_S)
-    finally:
-        tab.kill()
-        for pipe in (tab.stdin, tab.stdout, tab.stderr):
-            pipe.close()
+        env={**os.environ, "TEXTUAL_DRIVER": "textual.drivers.web_driver:WebDriver"},
+    ) as tab:
+        assert tab.stdin and tab.stdout and tab.stderr
+        try:
+            output = b""
+            while b"busy" not in output:
+                output += (chunk := tab.stdout.read(1024))
+                assert chunk, tab.stderr.read()
+            if how == "SIGTERM":
+                tab.terminate()
+            else:
+                tab.stdin.close()
+                tab.stdout.close()
+            assert (tab.wait(DEADLINE_S), tab.stderr.read()) == (0, b"finished\n")
+        finally:
+            tab.kill()
 
 
 SERVER = """
 import functools, sys
 from kvctl.dashboard.web import launch
 announce = functools.partial(print, flush=True)
-launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", announce=announce)
+try:
+    launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", announce=announce)
+except KeyboardInterrupt:
+    sys.exit(130)
 """
 UNRESPONSIVE_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
 
@@ -170,7 +186,7 @@ def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
             await tab.send_json(["ping", 1])
             assert await tab.receive_json() == ["pong", 1]
             server.send_signal(signal.SIGINT)
-            assert await asyncio.to_thread(server.wait, DEADLINE_S) == -signal.SIGINT
+            assert await asyncio.to_thread(server.wait, DEADLINE_S) == 130
 
     assert server.stdout
     try:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl.dashboard.actions.action import Action, Task
+from kvctl.dashboard.actions.action import Action, OnProgress
 from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.dashboard.model.outages import recovery_hint
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.logs import LogsPage
@@ -33,7 +34,6 @@ class StepRunner:
     """The lab's `ActionRunner`, which applies steps to a run and displays their effects."""
 
     is_read_only = False
-    unfinished_tasks: Sequence[Task] = ()
 
     def __init__(
         self, app: KvctlApp, lab: Run, mode: LabMode, feed: LabFeed, lookups: LabLookups
@@ -172,6 +172,10 @@ class StepRunner:
             return f"del {quote_arg(key)}"
         is_one_word = value.isprintable() and not value.startswith("-")
         return f"put {quote_arg(key)} {quote_arg(value)}" if is_one_word else ""
+
+    def finish(self, announce: OnProgress) -> Sequence[ExitWarning]:
+        """Return no warnings, because a step never outlasts its key press."""
+        return ()
 
     def refuse(self, words: Sequence[str]) -> bool:
         """Return False, because an impossible step reports its own error."""

@@ -1,0 +1,113 @@
+"""Tests for the actions that are still running or queued when the dashboard quits."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from textual.events import Paste
+
+from kvctl.dashboard import exit_report
+from kvctl.dashboard.exit_report import ExitReport, ExitWarning
+from kvctl.engine import restore_health
+from kvctl.errors import KvctlError
+from tests.dashboard.dashboard_pilot import Dashboard, FakeCluster, run_dashboard
+from tests.unit.analysis.cluster_view.scripted_cluster import all_up
+
+pytestmark = pytest.mark.slow
+
+
+def quit_during(
+    scenario: Callable[[Dashboard], Awaitable[None]], error: KvctlError | None = None
+) -> tuple[FakeCluster, list[str]]:
+    """Run a scenario whose actions block until the screen is gone. Return what is printed."""
+    gate, printed, dashboards = threading.Event(), list[str](), list[Dashboard]()
+
+    def announce(message: str) -> None:
+        printed.append(message)
+        gate.set()
+
+    async def run(dashboard: Dashboard) -> None:
+        dashboards.append(dashboard)
+        dashboard.cluster.gate, dashboard.cluster.error = gate, error
+        out: Any = SimpleNamespace(note=announce, warn=lambda text, hint: printed.append(text))
+        dashboard.app.exit_report = ExitReport(out, None)
+        await scenario(dashboard)
+
+    run_dashboard(run, *all_up())
+    gate.set()
+    return dashboards[0].cluster, printed
+
+
+def typing(*commands: str) -> Callable[[Dashboard], Awaitable[None]]:
+    async def scenario(dashboard: Dashboard) -> None:
+        for command in commands:
+            await dashboard.press("colon")
+            await dashboard.type(command)
+
+    return scenario
+
+
+def test_queued_actions_run_in_order() -> None:
+    cluster, printed = quit_during(typing("kill n1", "start n1", "kill n2", "start n2"))
+    assert cluster.calls == [("kill", "n1"), ("start", "n1"), ("kill", "n2"), ("start", "n2")]
+    assert printed[0] == "waiting for `kill n1` to finish..."
+
+
+def test_a_late_failure_is_reported() -> None:
+    _, printed = quit_during(typing("start n1"), KvctlError("the port is taken"))
+    assert printed[1:] == ["`start n1` failed: the port is taken"]
+
+
+def test_a_plan_is_not_committed_without_a_confirmation() -> None:
+    cluster, printed = quit_during(typing("node add"))
+    assert [call[0] for call in cluster.calls] == ["plan"]
+    assert printed[1:] == ["`node add --plan` changed nothing, because it needed a confirmation"]
+
+
+def test_a_read_does_not_delay_the_exit() -> None:
+    assert quit_during(typing("get cart"))[1] == []
+
+
+@pytest.mark.parametrize("earlier", [(), ("kill n1",)])
+def test_a_reset_is_awaited(earlier: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
+    def recover(engine: Any, timeout_s: float) -> None:
+        engine.heal()
+        raise KvctlError("n1 is not ready")
+
+    monkeypatch.setattr(restore_health, "recover", recover)
+    _, printed = quit_during(typing(*earlier, "reset"))
+    assert printed[-1] == "resetting the cluster failed: n1 is not ready"
+
+
+def test_pasted_commands_that_did_not_run_are_reported() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("colon")
+        dashboard.app.post_message(Paste("kill n1\nstart n1\nheal"))
+        await dashboard.until(lambda: "in order?" in dashboard.text)
+        await dashboard.press("y")
+        await dashboard.until(lambda: "in progress" in dashboard.notice)
+
+    cluster, printed = quit_during(scenario)
+    assert cluster.calls == [("kill", "n1")]
+    assert printed[1:] == ["2 pasted commands did not run, starting with 'start n1'"]
+
+
+@pytest.mark.parametrize("has_terminal", [True, False])
+def test_only_unseen_warnings_are_saved_and_they_are_taken_once(
+    has_terminal: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exit_report, "has_closed", lambda _: not has_terminal)
+    out: Any = SimpleNamespace(warn=lambda message, hint: None)
+    warnings = [ExitWarning("first", "a hint"), ExitWarning("second")]
+    for folder in (tmp_path / "saved", tmp_path / "purged" / "saved"):
+        for warning in warnings:
+            ExitReport(out, folder).warn([warning])
+    report = ExitReport(out, tmp_path / "saved")
+    assert report.take_saved() == ([] if has_terminal else warnings)
+    assert report.take_saved() == []
+    assert not (tmp_path / "purged").exists()
