@@ -15,41 +15,53 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median_low
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
-from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.engine.event_parsing import UnknownEvent
+from kvctl.engine.operator_events import ActionEvent
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.event_text import describe_action
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import (
+    CopiesBroughtHome,
+    HintDelivered,
+    HintEvent,
+    HintStored,
+    KeyEvent,
+    MapLearned,
+    MemberLeft,
+    MemberNewDisk,
+    MemberSuspected,
+    MerkleBuilt,
+    MerkleRound,
+    NodeEvent,
+    NodeStarted,
+    PeerUnreachable,
+    QuorumChanged,
+    ReadRepaired,
+    WasStalled,
+)
 
 OUTAGE_KINDS = frozenset(("member_suspected", "member_down", "peer_unreachable"))
 RECOVERY_KINDS = frozenset(("member_alive", "member_refuted", "peer_reachable"))
+_LIVENESS_KINDS = OUTAGE_KINDS | RECOVERY_KINDS
 PACE_KINDS = frozenset(("peer_late", "peer_prompt"))
 GROUP_GAP_MAX_MS = 10_000
 """The longest gap between consecutive events of a group."""
 
-_SUBJECT_FIELDS = {
-    "hint_stored": "target",
-    "hint_delivered": "target",
-    "member_left": "member",
-    "member_new_disk": "member",
-    "map_learned": "epoch",
-    "quorum_changed": "mode",
-}
-"""The field that names the subject of each event kind. Unlisted kinds have no subject."""
 _GROUPED_ACROSS_KEYS = frozenset(
     ("sibling_created", "siblings_settled", "copies_brought_home", "read_repaired")
 )
 """Event kinds that are grouped regardless of which key they refer to."""
-_COUNTED_KINDS = frozenset(("hint_stored", "hint_delivered", "copies_brought_home"))
-"""Event kinds whose groups are described by their total count."""
 
+_Counted = HintStored | HintDelivered | CopiesBroughtHome
+"""The events whose groups are described by their total count."""
+_Event = TypeVar("_Event", bound=NodeEvent)
 EventGroup = list[NodeEvent]
 
 
@@ -83,10 +95,7 @@ class _Outage:
 
 def liveness_subject(event: NodeEvent) -> str:
     """Return the node that `event` reports as down or up, or "" for other kinds of events."""
-    if event.kind not in OUTAGE_KINDS | RECOVERY_KINDS:
-        return ""
-    name = event.fields.get("member", event.fields.get("peer"))
-    return name if isinstance(name, str) else ""
+    return event.subject if event.kind in _LIVENESS_KINDS else ""
 
 
 def outage_reason(group: Sequence[NodeEvent]) -> str:
@@ -95,8 +104,9 @@ def outage_reason(group: Sequence[NodeEvent]) -> str:
     A broken link takes precedence, because it is more informative than the suspicion that it
     causes.
     """
-    reasons = (event.fields.get(name) for name in ("reason", "because") for event in group)
-    return next((str(reason) for reason in reasons if reason is not None), "")
+    reasons = [event.reason for event in group if isinstance(event, PeerUnreachable)]
+    reasons += [event.because for event in group if isinstance(event, MemberSuspected)]
+    return reasons[0] if reasons else ""
 
 
 def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
@@ -123,25 +133,31 @@ def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
 
 
 def _continues(group: EventGroup, event: NodeEvent) -> bool:
-    is_new_setting = event.kind == "quorum_changed" and event.fields != group[-1].fields
+    is_new_setting = event.kind == "quorum_changed" and event.details() != group[-1].details()
     return _is_within_gap(group, event) and not is_new_setting
 
 
 def _is_within_gap(group: EventGroup, event: NodeEvent) -> bool:
-    began_ms = event.at_ms - integer_field(event, "stalled_ms")  # A stall is logged at its end.
-    return began_ms - group[-1].at_ms <= GROUP_GAP_MAX_MS
+    stalled_ms = event.stalled_ms if isinstance(event, WasStalled) else 0  # Logged at its end.
+    return event.at_ms - stalled_ms - group[-1].at_ms <= GROUP_GAP_MAX_MS
 
 
 def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
     """Return the kind and subject by which `event` is grouped, or None if it stands alone."""
     if event.kind in _GROUPED_ACROSS_KEYS:
         return event.kind, ""
-    if event.kind == "was_stalled":
-        return event.kind, event.node
-    if event.kind == "node_started":
-        return event.kind, str(event.generation)
-    subject = event.fields.get(_SUBJECT_FIELDS.get(event.kind, ""))
-    return None if subject is None else (event.kind, str(subject))
+    match event:
+        case WasStalled():
+            return event.kind, event.node
+        case NodeStarted():
+            return event.kind, str(event.generation)
+        case HintStored() | HintDelivered() | MemberLeft() | MemberNewDisk():
+            return event.kind, event.subject
+        case MapLearned():
+            return event.kind, str(event.epoch)
+        case QuorumChanged():
+            return event.kind, event.mode
+    return None
 
 
 def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
@@ -150,90 +166,89 @@ def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
     For an outage or a recovery, it is the first report of the state that the sentence names.
     """
     if not liveness_subject(group[-1]):
-        return group[0] if group[0].kind in _COUNTED_KINDS else group[-1]
+        return group[0] if isinstance(group[0], _Counted) else group[-1]
     kinds = ("member_down", "member_suspected", "member_alive")
     return next((event for kind in kinds for event in group if event.kind == kind), group[0])
 
 
 def describe_events(group: Sequence[NodeEvent]) -> str:
     """Describe a group of related events in one sentence that is safe to print on a terminal."""
+    return escape_unprintable(_describe_group(group))
+
+
+def _describe_group(group: Sequence[NodeEvent]) -> str:
     last = group[-1]
-    if action := OPERATOR_KINDS.get(last.kind):
-        note = "  (--for expired)" if last.fields.get("scheduled") else ""
-        return escape_unprintable(f"operator {action.past_tense} {format_members(group)}{note}")
+    if isinstance(last, ActionEvent):
+        note = "  (--for expired)" if last.scheduled else ""
+        return f"operator {last.action.past_tense} {format_members(group)}{note}"
     if len(group) > 1 and liveness_subject(last):
-        return escape_unprintable(_describe_liveness_change(group))
-    if len(group) > 1 and last.kind in _COUNTED_KINDS:
-        return escape_unprintable(_describe_total(group))
-    if len(group) > 1 and last.kind == "read_repaired":
-        return escape_unprintable(_describe_read_repairs(group))
-    if last.kind == "was_stalled" and (len(group) > 1 or _blames_disk(last)):
-        return escape_unprintable(_describe_stalls(group))
-    if last.kind == "node_started":
-        started = format_names({event.node for event in group})
-        return escape_unprintable(_describe_event(replace(last, node=started)))
+        return _describe_liveness_change(group)
+    if len(group) > 1 and isinstance(last, _Counted):
+        return _describe_event(total_event(group))
+    if len(group) > 1 and isinstance(last, ReadRepaired):
+        return _describe_read_repairs(group)
+    if isinstance(last, WasStalled) and (len(group) > 1 or blames_disk(last)):
+        return _describe_stalls(of_type(WasStalled, group))
+    if isinstance(last, NodeStarted):
+        return _describe_event(replace(last, node=format_names({event.node for event in group})))
     sentence = _describe_event(last)
-    other_keys = {event.fields.get("key") for event in group} - {last.fields.get("key")}
-    nodes = {event.node for event in group} - {last.node}
-    if other_keys:
-        sentence += f" and {pluralize(len(other_keys), 'other key')}"
-    elif nodes:
-        sentence += f"  (also {format_names(nodes)})"
-    elif len(group) > 1:
-        sentence += f"  ({len(group)} events)"
-    return escape_unprintable(sentence)
+    keys = {event.key for event in of_type(KeyEvent, group)}
+    if len(keys) > 1:
+        return f"{sentence} and {pluralize(len(keys) - 1, 'other key')}"
+    if nodes := {event.node for event in group} - {last.node}:
+        return f"{sentence}  (also {format_names(nodes)})"
+    return f"{sentence}  ({len(group)} events)" if len(group) > 1 else sentence
 
 
 def format_members(group: Sequence[NodeEvent]) -> str:
-    """List the nodes that the events name in `member`. The caller must escape the result."""
-    return format_names({str(event.fields.get("member")) for event in group})
+    """List the nodes that the events are about. The caller must escape the result."""
+    return format_names({event.subject for event in group})
 
 
 def _describe_read_repairs(group: Sequence[NodeEvent]) -> str:
-    keys = {str(event.fields.get("key")) for event in group}
+    keys = {event.key for event in of_type(KeyEvent, group)}
     subject = keys.pop() if len(keys) == 1 else pluralize(len(keys), "key")
     return f"{format_names({event.node for event in group})} started read repairs of {subject}"
 
 
-def _describe_stalls(group: Sequence[NodeEvent]) -> str:
+def _describe_stalls(group: Sequence[WasStalled]) -> str:
     node, count = group[0].node, len(group)
-    if commits_ms := [integer_field(event, "commit_ms") for event in group if _blames_disk(event)]:
+    if commits_ms := [event.commit_ms or 0 for event in group if blames_disk(event)]:
         commit = format_duration(median_low(commits_ms) / 1000)
         return f"{node} has a slow disk: commits take {commit}  ({pluralize(count, 'stall')})"
-    longest_ms = max(integer_field(event, "stalled_ms") for event in group)
+    longest_ms = max(event.stalled_ms for event in group)
     return f"{node} was stalled {count} times, for up to {format_duration(longest_ms / 1000)}"
 
 
-def _blames_disk(stall: NodeEvent) -> bool:
+def blames_disk(stall: WasStalled) -> bool:
     """Return whether the node's latest commits took long enough to explain most of a stall."""
-    return 2 * integer_field(stall, "commit_ms") > integer_field(stall, "stalled_ms")
+    return 2 * (stall.commit_ms or 0) > stall.stalled_ms
 
 
-def _describe_total(group: Sequence[NodeEvent]) -> str:
-    """Describe a group as one event, with the total count and the total length of the queues.
+def total_event(group: Sequence[NodeEvent]) -> NodeEvent:
+    """Return one event with a group's total count of hints or records, and total queue length.
 
     A queue counts at its longest for stored hints, whose last event can follow their delivery.
     """
-    queues: dict[tuple[str, str], int] = {}
-    for event in group:
-        queue = event.node, str(event.fields.get("target"))
-        floor = queues.get(queue, 0) if event.kind == "hint_stored" else 0
-        queues[queue] = max(floor, integer_field(event, "queued"))
-    holders, targets = (format_names(set(names)) for names in zip(*queues, strict=True))
-    count = sum(integer_field(event, "count") for event in group)
-    fields = {**group[-1].fields, "count": count, "queued": sum(queues.values()), "target": targets}
-    if group[-1].kind == "hint_stored":
-        writes = (integer_field(item, "writes") or integer_field(item, "count") for item in group)
-        fields["writes"] = sum(writes)
-        if not all("writes" in event.fields for event in group):  # Up to 0.7.0, nodes count writes.
-            fields["count"] = fields.pop("writes")
-    return _describe_event(replace(group[-1], node=holders, fields=fields))
+    holders = format_names({event.node for event in group})
+    if handoffs := of_type(CopiesBroughtHome, group):
+        return CopiesBroughtHome(sum(event.count for event in handoffs), node=holders)
+    stored, delivered = of_type(HintStored, group), of_type(HintDelivered, group)
+    targets, count = format_members(group), sum(event.count for event in of_type(HintEvent, group))
+    if delivered:
+        queues = {(event.node, event.target): event.queued for event in delivered}
+        return HintDelivered(targets, count, sum(queues.values()), node=holders)
+    by_length = sorted(stored, key=lambda event: event.queued)
+    queued = sum({(event.node, event.target): event.queued for event in by_length}.values())
+    writes = sum(event.writes or event.count for event in stored)
+    if any(event.writes is None for event in stored):
+        return HintStored(targets, writes, queued=queued, node=holders)
+    return HintStored(targets, count, writes=writes, queued=queued, node=holders)
 
 
-def integer_field(event: NodeEvent, name: str) -> int:
-    """Return a field's value, or 0 if it is not an integer."""
-    value = event.fields.get(name)
-    return value if isinstance(value, int) else 0
+def of_type(event_type: type[_Event], events: Iterable[NodeEvent]) -> list[_Event]:
+    """Return the events of one type, in their order."""
+    return [event for event in events if isinstance(event, event_type)]
 
 
 def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
@@ -251,14 +266,10 @@ def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
 
 
 def _describe_event(event: NodeEvent) -> str:
-    """Describe one event, or list its raw fields if it does not match a known template.
-
-    An event from another release may have an unknown kind or different fields.
-    """
-    action = describe_action(event.kind, {"generation": event.generation, **event.fields})
-    if action is not None:
-        return f"{event.node} {action}"
-    return f"{event.node}: {format_event(event)}"
+    """Describe one event, or list its raw fields if it is unknown to this release."""
+    if isinstance(event, UnknownEvent):
+        return f"{event.node}: {format_event(event)}"
+    return f"{event.node} {describe_action(event)}"
 
 
 def format_fields(fields: Mapping[str, Any]) -> str:
@@ -270,7 +281,7 @@ def format_fields(fields: Mapping[str, Any]) -> str:
 
 def format_event(event: NodeEvent) -> str:
     """Format an event's kind and fields as one line."""
-    return f"{escape_unprintable(event.kind)}  {format_fields(event.fields)}".rstrip()
+    return f"{escape_unprintable(event.kind)}  {format_fields(event.details())}".rstrip()
 
 
 def _to_json(value: Any) -> str:
@@ -279,15 +290,14 @@ def _to_json(value: Any) -> str:
 
 def is_clean_background_exchange(event: NodeEvent) -> bool:
     """Return True if `event` is a background anti-entropy exchange that found no differences."""
-    fields = event.fields
-    is_background = event.kind == "merkle_round" and fields.get("trigger") == "background"
-    return is_background and fields.get("state") == "equal"
+    return isinstance(event, MerkleRound) and (event.trigger, event.state) == (
+        "background",
+        "equal",
+    )
 
 
 def is_routine(event: NodeEvent) -> bool:
     """Return True for a clean background exchange or an uneventful Merkle tree build."""
-    fields = event.fields
-    is_built = event.kind == "merkle_built"
-    return is_clean_background_exchange(event) or (
-        is_built and not fields.get("damaged") and not fields.get("drifted")
-    )
+    if isinstance(event, MerkleBuilt):
+        return not (event.damaged or event.drifted)
+    return is_clean_background_exchange(event)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.analysis.keys.key_log import KeyLog
-from kvctl_node.protocol.events import read_event
+from kvctl.engine.event_parsing import read_event
 
 if TYPE_CHECKING:
     from kvctl.engine.key_copies import KeyCopies

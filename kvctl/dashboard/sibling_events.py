@@ -10,8 +10,9 @@ from pathlib import Path
 import msgspec
 
 from kvctl.analysis.keys.key_history import Write, parse_write
+from kvctl.engine.event_parsing import read_event
 from kvctl.processes.log_tail import LogTail
-from kvctl_node.protocol.events import read_event
+from kvctl_node.protocol.events import KeyWritten
 
 WRITES_PER_KEY_MAX = 256
 """The number of a node's most recent writes that are kept for each key."""
@@ -45,7 +46,11 @@ class CoordinatorEvents:
             if (match := _KEY_FIELD.search(line)) and match[1] in self._lines:
                 self._lines[match[1]].append(line)
         return {
-            key: [parse_write(event) for line in self._lines[name] if (event := read_event(line))]
+            key: [
+                parse_write(event)
+                for line in self._lines[name]
+                if isinstance(event := read_event(line), KeyWritten)
+            ]
             for key, name in encoded.items()
         }
 

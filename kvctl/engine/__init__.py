@@ -25,6 +25,7 @@ Its arguments and results:
 * `faults`: the effect of a fault, and the results of injecting and healing one.
 * `fault_text`: describes a fault's links and effect.
 * `operator_events`: the events that record kills, pauses and other actions on nodes.
+* `event_parsing`: reads the events of logs and recordings, from any release.
 * `restore_health`: heals all faults and starts all nodes, for `kvctl reset`.
 * `change_request`, `loss_estimate` and `execute_change`: a membership change, what it could lose,
   and the steps that run it.

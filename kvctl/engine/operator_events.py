@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from enum import Enum
 
-from kvctl_node.protocol.events import NodeEvent
-from kvctl_node.protocol.link_fault import LinkFault, fault_set_fields
+from kvctl_node.protocol.events import FaultLifted, FaultSet, MemberEvent, NodeEvent, types_by_kind
+from kvctl_node.protocol.link_fault import LinkFault
 
 OPERATOR = "(operator)"
 """The `node` of these events. It is not a valid node name."""
@@ -42,33 +42,70 @@ class OperatorAction(Enum):
 
     def event(self, member: str, *, at_ms: int, seq: int, scheduled: bool = False) -> NodeEvent:
         """Return the event that records this action on `member`."""
-        fields = {"member": member, "scheduled": scheduled}
-        return NodeEvent(at_ms, OPERATOR, 0, seq, self.value, fields)
+        return _ACTION_EVENTS[self](member, scheduled, at_ms=at_ms, node=OPERATOR, seq=seq)
 
 
 OPERATOR_KINDS = {action.value: action for action in OperatorAction}
 
 
-def revealed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> NodeEvent:
+class ActionEvent(MemberEvent, frozen=True):
+    """An action on one node."""
+
+    scheduled: bool
+
+    @property
+    def action(self) -> OperatorAction:
+        return OPERATOR_KINDS[self.kind]
+
+
+class OperatorKilled(ActionEvent, frozen=True, tag="operator_killed"):
+    template = "killed {member}"
+
+
+class OperatorStopped(ActionEvent, frozen=True, tag="operator_stopped"):
+    template = "stopped {member}"
+
+
+class OperatorStarted(ActionEvent, frozen=True, tag="operator_started"):
+    template = "started {member}"
+
+
+class OperatorPaused(ActionEvent, frozen=True, tag="operator_paused"):
+    template = "paused {member}"
+
+
+class OperatorResumed(ActionEvent, frozen=True, tag="operator_resumed"):
+    template = "resumed {member}"
+
+
+class OperatorWiped(ActionEvent, frozen=True, tag="operator_wiped"):
+    template = "wiped {member}"
+
+
+OPERATOR_EVENT_KINDS = types_by_kind(globals().values())
+"""The type of each kind of event that kvctl logs."""
+_ACTION_EVENTS = {
+    OPERATOR_KINDS[kind]: event_type
+    for kind, event_type in OPERATOR_EVENT_KINDS.items()
+    if issubclass(event_type, ActionEvent)
+}
+
+
+def revealed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> FaultSet:
     """Return the event that describes a fault in the file of `member` that was hidden until now."""
-    fields = {"member": member, **fault_set_fields(fault)}
-    return NodeEvent(at_ms, OPERATOR, 0, seq, "fault_set", fields)
+    return FaultSet(fault, member, at_ms=at_ms, node=OPERATOR, seq=seq)
 
 
-def healed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> NodeEvent:
+def healed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> FaultLifted:
     """Return the event that records the removal of a fault from the file of `member`."""
     has_expired = fault.expires_ms is not None and fault.expires_ms <= at_ms
-    fields = {
-        "member": member,
-        "fault": fault.id,
-        "fault_kind": fault.kind,
-        "hits": fault.hits,
-        "by": "expired" if has_expired else "command",
-    }
-    return NodeEvent(at_ms, OPERATOR, 0, seq, "fault_lifted", fields)
-
-
-def injection_time_ms(event: NodeEvent) -> int:
-    """Return when the fault of a `fault_set` event began. A hidden fault is reported later."""
-    injected_ms = event.fields.get("injected_ms")
-    return injected_ms if isinstance(injected_ms, int) else event.at_ms
+    return FaultLifted(
+        member=member,
+        fault=fault.id,
+        fault_kind=fault.kind,
+        hits=fault.hits,
+        by="expired" if has_expired else "command",
+        at_ms=at_ms,
+        node=OPERATOR,
+        seq=seq,
+    )

@@ -12,12 +12,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from operator import attrgetter
 
+from kvctl.engine.event_parsing import read_event
 from kvctl.engine.node_selectors import select_nodes
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.log_tail import LogTail, read_lines
 from kvctl_node.config.node_layout import EVENT_FILE
-from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
 
 STAMP_LENGTH = len("2026-01-01T00:00:00.000Z")
 MEMBERSHIP_POLL_INTERVAL_S = 1.0

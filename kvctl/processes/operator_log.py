@@ -13,10 +13,11 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+from kvctl.engine.event_parsing import read_event
 from kvctl.engine.operator_events import OperatorAction, healed_event, revealed_event
 from kvctl.errors import HomeError
 from kvctl.processes.log_tail import LogTail
-from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 

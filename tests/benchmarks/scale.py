@@ -21,10 +21,10 @@ import psutil
 
 from kvctl import Cluster
 from kvctl.cluster.processes.temporary_home import TemporaryHome
+from kvctl.engine.event_parsing import read_event
 from kvctl.processes.logs import NodeLogTails
 from kvctl.processes.polling import poll
 from kvctl_node.config.node_layout import EVENT_FILE
-from kvctl_node.protocol.events import read_event
 from tests.benchmarks.report import describe_machine
 
 SIZES = (5, 20, 50, 100)
@@ -71,7 +71,7 @@ def measure_detection_s(cluster: Cluster) -> float:
     for _ in poll(DETECTION_TIMEOUT_S, every_s=1.0):
         for name, log in logs.items():
             for event in map(read_event, log.new_lines()):
-                if event and event.kind == "member_down" and event.fields["member"] == victim:
+                if event and event.kind == "member_down" and event.details()["member"] == victim:
                     detected_s.setdefault(name, event.at_ms / 1000)
         if len(detected_s) == len(pids):
             return max(detected_s.values()) - killed_s

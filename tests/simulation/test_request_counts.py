@@ -73,7 +73,7 @@ class TalliedSimulation(Simulation):
                         self.sent[node][operation, outcome] += 1
         for event in node.outbox.events:
             if event.kind == "requests_failed":
-                fields = event.fields
+                fields = event.details()
                 self.logged[node].update(rejected=fields["rejected"], unknown=fields["unknown"])
         counted = {
             (operation, outcome): getattr(counts, outcome)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-import msgspec
+from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.engine.event_parsing import read_event
 from kvctl.extensions.lab.steps.admin_client import LabAdminClient
 from kvctl.extensions.lab.tui.cluster_view import cluster_observation, node_observations
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.events import NodeEvent
 
 
@@ -57,15 +57,16 @@ class ObservedCluster(SimulatedCluster):
         """An admin client for the code behind CLI commands."""
         return LabAdminClient(self)
 
-    def on_event(self, name: str, event: Event) -> None:
+    def on_event(self, name: str, event: NodeEvent) -> None:
         super().on_event(name, event)
-        generation, fields = self.hosts[name].known_generation, msgspec.json.encode(event.fields)
-        number = len(self.node_events) + 1
-        self.node_events.append(
-            NodeEvent(
-                self.wall_ms, name, generation, number, event.kind, msgspec.json.decode(fields)
-            )
+        generation, seq = self.hosts[name].known_generation, len(self.node_events) + 1
+        stamped = replace(
+            event, at_ms=self.wall_ms, node=name, generation=generation, seq=seq, clock={}
         )
+        logged = read_event(stamped.to_line())
+        assert logged is not None
+        assert type(logged) is type(event), f"the reader rejects {event}"
+        self.node_events.append(logged)
 
     # ------------------------------------------------------------ what the lab's observers need
 

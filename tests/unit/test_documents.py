@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from kvctl.dashboard.feeds.replay import read_recording
 from kvctl.demos.scenario import Scenario, ScenarioError, load_scenario, parse_scenario
+from kvctl.engine.event_parsing import read_event
 from kvctl.paths.lock import read_holder
 from kvctl.transfer.formats.jsonl import parse_record
 from kvctl_node.causality.context_token import decode_token, encode_token
@@ -31,7 +32,6 @@ from kvctl_node.config.parsing import (
 from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.event_clock import decode_event_clock
-from kvctl_node.protocol.events import read_event
 from kvctl_node.protocol.link_fault import decode_faults
 from kvctl_node.runtime.curve_keys import load_public_key
 

@@ -12,11 +12,13 @@ rename a field.
 from __future__ import annotations
 
 from enum import Enum
+from typing import Any
 
 import msgspec
 
 from kvctl.analysis.keys.write_clock import WriteClock
 from kvctl.cluster.state.autoscale import AutoscaleDocument
+from kvctl.engine.event_parsing import convert_event
 from kvctl.engine.status_warnings import StatusWarning
 from kvctl.processes.client_load import ClientLoad
 from kvctl.schemas.cluster import Placement
@@ -243,11 +245,39 @@ class TrafficErrors(msgspec.Struct, frozen=True, tag="traffic_errors"):
     at_ms: int
 
 
-Observation = (
+class RecordedEvent(msgspec.Struct, frozen=True, tag="event"):
+    """An event as a recording stores it, with the fields of its kind in a separate object."""
+
+    at_ms: int
+    node: str
+    generation: int
+    seq: int
+    kind: str
+    fields: dict[str, Any] = {}
+    clock: dict[str, int] = {}
+
+    @classmethod
+    def of(cls, event: NodeEvent) -> RecordedEvent:
+        return cls(
+            event.at_ms,
+            event.node,
+            event.generation,
+            event.seq,
+            event.kind,
+            event.details(),
+            event.clock,
+        )
+
+    def to_event(self) -> NodeEvent:
+        common = {"at": self.at_ms, "node": self.node, "generation": self.generation}
+        common |= {"seq": self.seq, "kind": self.kind, "clock": self.clock}
+        return convert_event(self.fields | common)
+
+
+Report = (
     ClusterObservation
     | NodeResponse
     | NodeSilent
-    | NodeEvent
     | OperationObservation
     | EventsMissed
     | ConflictScan
@@ -257,3 +287,4 @@ Observation = (
     | ClientLoad
     | TrafficErrors
 )
+Observation = Report | NodeEvent

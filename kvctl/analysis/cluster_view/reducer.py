@@ -47,11 +47,11 @@ from kvctl.analysis.cluster_view.snapshot import (
     StateChange,
 )
 from kvctl.analysis.timeline.failure_periods import Span
-from kvctl.engine.operator_events import OPERATOR, injection_time_ms
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow, is_notable
-from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
+from kvctl_node.protocol.events import KEY_EVENTS, FaultLifted, FaultSet, NodeEvent
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.ring.partition_map import PartitionMap
 
@@ -61,6 +61,8 @@ EMPTY_QUEUE_RETENTION_MS = 60_000
 
 def reduce(view: ClusterView, observation: Observation) -> ClusterView:
     """Return the view with `observation` applied. Raise `ProtocolError` for a malformed ring."""
+    if isinstance(observation, NodeEvent):
+        return _on_event(view, observation)
     return _REDUCERS[type(observation)](view, observation)
 
 
@@ -411,14 +413,13 @@ def _with_event(view: ClusterView, event: NodeEvent) -> ClusterView:
 
 def _apply_fault_event(onsets: Mapping[str, Onset], event: NodeEvent) -> Mapping[str, Onset]:
     """Record when a fault was first set. A node sets its faults again whenever it restarts."""
-    fault_id = str(event.fields.get("fault"))
-    if event.kind == "fault_lifted":
-        return {id_: onset for id_, onset in onsets.items() if id_ != fault_id}
-    if event.kind != "fault_set":
+    if isinstance(event, FaultLifted):
+        return {id_: onset for id_, onset in onsets.items() if id_ != event.fault}
+    if not isinstance(event, FaultSet):
         return onsets
-    known, at_ms = onsets.get(fault_id), injection_time_ms(event)
+    known, at_ms = onsets.get(event.fault.id), event.injected_ms
     is_earliest = known is None or at_ms < known.at_ms
-    return {**onsets, fault_id: Onset(at_ms)} if is_earliest else onsets
+    return {**onsets, event.fault.id: Onset(at_ms)} if is_earliest else onsets
 
 
 def _merge_operations(
@@ -474,7 +475,6 @@ _REDUCERS: dict[type, Callable[[ClusterView, Any], ClusterView]] = {
     ClusterObservation: _on_cluster,
     NodeResponse: _on_response,
     NodeSilent: _on_silence,
-    NodeEvent: _on_event,
     OperationObservation: _on_operation,
     EventsMissed: _on_missed,
     ConflictScan: _on_conflicts,

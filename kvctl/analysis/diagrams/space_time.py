@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import html
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.event_format import format_event
@@ -30,7 +30,6 @@ from kvctl.text.node_names import natural_order
 from kvctl.text.width import cell_width, fit_to_width, stabilize_width
 from kvctl_node.protocol.events import NodeEvent
 
-_SUBJECT_FIELDS = ("member", "target", "peer", "primary", "to")
 _ROW_PX = 18
 _COLUMN_PX = 56
 _LEFT_PX = 120
@@ -97,11 +96,7 @@ def column_nodes(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[s
 
 def event_subject(event: NodeEvent, nodes: Iterable[str]) -> str | None:
     """Return the other node that `event` refers to, or None if there is no such node."""
-    for field in _SUBJECT_FIELDS:
-        name = event.fields.get(field)
-        if isinstance(name, str) and name != event.node and name in nodes:
-            return name
-    return None
+    return event.subject if event.subject != event.node and event.subject in nodes else None
 
 
 def _markers(row: TimelineEntry, nodes: Collection[str]) -> tuple[dict[str, str], bool]:
@@ -161,9 +156,13 @@ def format_row_time(row: TimelineEntry) -> str:
     return text.partition(".")[0] if isinstance(row, ClientRow) else text
 
 
-def timeline_text(events: Iterable[NodeEvent], nodes: Sequence[str]) -> str:
-    """Render the diagram as plain text, with a row for each event and its raw fields."""
-    rows = (TimelineRow(event.at_ms, format_event(event), [event], event) for event in events)
+def timeline_text(
+    events: Iterable[NodeEvent],
+    nodes: Sequence[str],
+    describe: Callable[[NodeEvent], str] = format_event,
+) -> str:
+    """Render the diagram as plain text, with a row for each event."""
+    rows = (TimelineRow(event.at_ms, describe(event), [event], event) for event in events)
     return rows_text(rows, nodes)
 
 

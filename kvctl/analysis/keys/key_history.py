@@ -18,7 +18,6 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
 from kvctl.analysis.event_format import describe_events
@@ -26,12 +25,10 @@ from kvctl.analysis.keys.write_clock import Dot, Numbering, WriteClock, clock_of
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
 from kvctl_node.causality.causal_context import split_actor
-from kvctl_node.protocol.events import NodeEvent
-
-_EVENT_FIELDS = {"is_sure": "sure", "is_retry": "retry", "versions": "siblings"}
+from kvctl_node.protocol.events import KeyWritten, NodeEvent
 
 
-class Write(WriteClock, frozen=True, kw_only=True, rename=_EVENT_FIELDS):
+class Write(WriteClock, frozen=True, kw_only=True):
     """A stored put or delete and its vector clock, as reported by a `key_written` event."""
 
     at_ms: int
@@ -106,7 +103,7 @@ def extract_writes(events: Iterable[NodeEvent]) -> list[Write]:
     Timestamps alone are not sufficient, because the clocks of different hosts can disagree. Sorting
     by the number of writes seen would not work either, because a blind put has seen none.
     """
-    writes = [parse_write(event) for event in events if event.kind == "key_written"]
+    writes = [parse_write(event) for event in events if isinstance(event, KeyWritten)]
     actors: dict[str, int] = {}
     for write in writes:
         actors |= {name: max(top, actors.get(name, 0)) for name, top in write.actors.items()}
@@ -151,10 +148,26 @@ def _follows_any(write: Write, others: Iterable[Write]) -> bool:
     )
 
 
-def parse_write(event: NodeEvent) -> Write:
+def parse_write(event: KeyWritten) -> Write:
     """Return the write that a `key_written` event reports."""
-    fields = {**event.fields, "version": dict(event.fields["version"])}
-    return msgspec.convert({**fields, "at_ms": event.at_ms, "node": event.node}, Write)
+    return Write(
+        at_ms=event.at_ms,
+        node=event.node,
+        op=event.op,
+        dot=event.dot,
+        saw=dict(event.version),
+        unseen=event.unseen,
+        acked=tuple(event.acked),
+        hinted=event.hinted,
+        actors=event.actors,
+        is_retry=event.retry,
+        how=event.how,
+        update=event.update,
+        away=tuple(event.away),
+        bypassed=tuple(event.bypassed),
+        is_sure=event.sure,
+        versions=event.siblings,
+    )
 
 
 def trace_history(events: Iterable[NodeEvent]) -> list[WriteEffect]:
@@ -162,12 +175,12 @@ def trace_history(events: Iterable[NodeEvent]) -> list[WriteEffect]:
 
     Once a delete's tombstone has been reaped, the key starts over with an empty clock.
     """
-    lifetimes: list[list[NodeEvent]] = [[]]
+    lifetimes: list[list[KeyWritten]] = [[]]
     for event in events:
         current = lifetimes[-1]
-        if event.kind == "key_written":
+        if isinstance(event, KeyWritten):
             current.append(event)
-        elif event.kind == "tombstone_reaped" and current and current[-1].fields["op"] == "del":
+        elif event.kind == "tombstone_reaped" and current and current[-1].op == "del":
             lifetimes.append([])
     return [effect for writes in lifetimes for effect in trace_effects(extract_writes(writes))]
 

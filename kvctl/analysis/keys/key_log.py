@@ -17,17 +17,24 @@ from operator import attrgetter, itemgetter
 from kvctl.analysis.event_format import describe_events
 from kvctl.analysis.keys.key_history import history_entries, parse_write
 from kvctl.analysis.keys.log_gaps import LogGaps
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import (
+    HintDelivered,
+    HintStored,
+    KeyBatch,
+    KeyEvent,
+    KeyWritten,
+    NodeEvent,
+)
 
 _REBUILD_KINDS = ("rebuild_started", "rebuild_finished")
-_BATCH_KINDS = ("hint_stored", "hint_delivered", "keys_repaired", "tombstone_reaped")
 _by_time = attrgetter("at_ms")
 
 
 def mentions_key(event: NodeEvent, key: str) -> bool:
     """Return True if the event's `key` field, or its `keys` sample, contains the given key."""
-    keys = event.fields.get("keys", ())
-    return event.fields.get("key") == key or (isinstance(keys, list) and key in keys)
+    if isinstance(event, KeyBatch):
+        return key in (event.keys or ())
+    return isinstance(event, KeyEvent) and event.key == key
 
 
 class KeyLog:
@@ -102,8 +109,8 @@ class _Whereabouts:
     def on_key_event(self, event: NodeEvent) -> None:
         """Follow an event that names the key."""
         self._involved.add(event.node)
-        target = str(event.fields.get("target"))
-        if event.kind == "key_written":
+        target = event.subject
+        if isinstance(event, KeyWritten):
             write = parse_write(event)
             self._involved.update(write.acked)
             # The coordinator stores the hint itself if it finds no fallback node.
@@ -144,12 +151,12 @@ class _Whereabouts:
         if event.node not in self._involved:
             return
         self.may_lack_batches = True
-        hint = (event.node, str(event.fields.get("target")))
-        if event.kind == "hint_delivered" and hint in self._hints:
+        hint = (event.node, event.subject)
+        if isinstance(event, HintDelivered) and hint in self._hints:
             if self._hints[hint] is None:
                 self._hints[hint] = event
                 self.selected.append(event)
-            if not event.fields.get("queued"):
+            if not event.queued:
                 del self._hints[hint]
                 self._behind.discard(hint[1])
         elif event.kind == "keys_repaired" and self._involved.issuperset(ends := _ends(event)):
@@ -159,15 +166,15 @@ class _Whereabouts:
 
 
 def _ends(repair: NodeEvent) -> tuple[str, str]:
-    return repair.node, str(repair.fields.get("peer"))
+    return repair.node, repair.subject
 
 
 def _count_unnamed(event: NodeEvent) -> int:
     """Return the number of keys that a batch covers without naming them, or 0 for other events."""
-    if event.kind not in _BATCH_KINDS:
+    if not isinstance(event, KeyBatch) or event.keys is None:
         return 0
-    keys, count = event.fields.get("keys"), event.fields.get("writes", event.fields.get("count"))
-    return max(0, count - len(keys)) if isinstance(keys, list) and isinstance(count, int) else 0
+    writes = event.writes if isinstance(event, HintStored) else None
+    return max(0, (writes or event.count) - len(event.keys))
 
 
 def _describe_other(event: NodeEvent) -> str:
@@ -176,8 +183,8 @@ def _describe_other(event: NodeEvent) -> str:
 
 def _other_facts(event: NodeEvent) -> Iterator[str]:
     yield f"{describe_events([event])}."
-    if unnamed := _count_unnamed(event):
+    if isinstance(event, KeyBatch) and (unnamed := _count_unnamed(event)):
         yield (
-            f"The history is incomplete here: the event names only {len(event.fields['keys'])} "
+            f"The history is incomplete here: the event names only {len(event.keys or ())} "
             f"keys, and this key may be among the other {unnamed:,}."
         )

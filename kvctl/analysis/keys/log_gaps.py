@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import MemberLeft, NodeEvent, WritesSkipped
 
 
 class LogGaps:
@@ -20,11 +20,10 @@ class LogGaps:
 
     def add(self, event: NodeEvent) -> None:
         """Take the next event of a node. Each node's events must arrive in the order of its log."""
-        count = event.fields.get("count")
-        if event.kind == "writes_skipped" and isinstance(count, int):
-            self._skipped_writes += count
-        elif event.kind == "member_left":
-            self._departed.add(str(event.fields.get("member")))
+        if isinstance(event, WritesSkipped):
+            self._skipped_writes += event.count
+        elif isinstance(event, MemberLeft):
+            self._departed.add(event.member)
         last = self._last_by_node.get(event.node)
         if last is None:
             is_next = (event.generation, event.seq) == (1, 1)

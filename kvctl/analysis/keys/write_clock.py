@@ -23,7 +23,7 @@ Span = tuple[str, int, int]
 """Consecutive writes of one node, as (node, first, last)."""
 
 
-class WriteClock(msgspec.Struct, frozen=True, kw_only=True, rename={"saw": "version"}):
+class WriteClock(msgspec.Struct, frozen=True, kw_only=True):
     """A set of writes to one key."""
 
     saw: Mapping[str, int]

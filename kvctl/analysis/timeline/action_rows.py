@@ -14,6 +14,7 @@ from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.operator_events import OPERATOR_KINDS
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
+from kvctl_node.protocol.events import FaultLifted
 from kvctl_node.protocol.link_fault import LinkFault
 
 
@@ -37,7 +38,7 @@ def _describe(action: Action) -> str:
         return describe_events(action.events)
     if first.kind == "fault_set":
         return escape_unprintable(f"injected {fault.id}: {_describe_fault(fault)}")
-    has_expired = first.fields.get("by") == "expired"
+    has_expired = isinstance(first, FaultLifted) and first.by == "expired"
     ending = f"{fault.id} expired" if has_expired else f"healed {fault.id}"
     return escape_unprintable(f"{ending}: {fault_label(fault)}")
 

@@ -11,10 +11,9 @@ from typing import NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import asdict, replace
 
-from kvctl.analysis.event_format import integer_field
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import NodeEvent, RequestsFailed, WasStalled
 
 FAILURE_KIND = "requests_failed"
 PERIOD_GAP_MAX_MS = 3000
@@ -118,12 +117,9 @@ class Failures(msgspec.Struct, frozen=True):
 
 def read_failures(event: NodeEvent) -> Failures | None:
     """Return the failures that an event reports, or None if it is not a valid report."""
-    if event.kind != FAILURE_KIND:
+    if not isinstance(event, RequestsFailed):
         return None
-    try:
-        return msgspec.convert(event.fields, Failures)
-    except msgspec.ValidationError:
-        return None
+    return Failures(event.first_ms, event.last_ms, event.rejected, event.unknown, event.causes)
 
 
 def failure_periods(events: Iterable[NodeEvent]) -> list[tuple[Failures, list[NodeEvent]]]:
@@ -145,7 +141,7 @@ def follows_pause(span: Span, events: Iterable[NodeEvent]) -> bool:
         event.at_ms - _POLL_LEAD_MS <= span.began_ms
         and event.at_ms <= span.ended_ms <= event.at_ms + BACKLOG_MS
         for event in events
-        if event.kind == "was_stalled" and integer_field(event, "stalled_ms") >= PAUSE_MS_MIN
+        if isinstance(event, WasStalled) and event.stalled_ms >= PAUSE_MS_MIN
     )
 
 
@@ -155,4 +151,4 @@ def merge_reports(earlier: NodeEvent, later: NodeEvent) -> NodeEvent | None:
     if first is None or second is None or not first.span.adjoins(second.span):
         return None
     total = first + second
-    return replace(earlier, fields={**earlier.fields, **asdict(total), "count": total.count})
+    return replace(earlier, **asdict(total), count=total.count)

@@ -257,7 +257,7 @@ def _logged_blackouts(view: ClusterView) -> Iterator[Span]:
     stopped: set[str] = set()
     began_ms = None
     for event in sorted(view.events, key=lambda event: event.at_ms):
-        action, member = OPERATOR_KINDS.get(event.kind), str(event.fields.get("member"))
+        action, member = OPERATOR_KINDS.get(event.kind), event.subject
         if event.kind in ("node_started", "was_stalled"):  # Not every recovery is an action.
             stopped.discard(event.node)
         elif action in _STOPPING_ACTIONS:

@@ -7,14 +7,12 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-import msgspec
-
 from kvctl.analysis.event_format import format_members
-from kvctl.engine.operator_events import OPERATOR_KINDS, injection_time_ms
+from kvctl.engine.operator_events import OPERATOR_KINDS, ActionEvent
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
-from kvctl_node.protocol.events import NodeEvent
-from kvctl_node.protocol.link_fault import CLIENT, LinkFault
+from kvctl_node.protocol.events import FaultLifted, FaultSet, NodeEvent, QuorumChanged
+from kvctl_node.protocol.link_fault import CLIENT, LinkFault, merge_fault_reports
 
 INTERVENTION_KINDS = frozenset((*OPERATOR_KINDS, "fault_set", "fault_lifted"))
 _HEAL_SPAN_MS = 1000
@@ -53,9 +51,9 @@ def _quorum_changes(events: Iterable[NodeEvent]) -> Iterator[Intervention]:
     """Yield the first report of each new setting. The label names the mode if it is strict."""
     previous = ""
     for event in events:
-        if event.kind == "quorum_changed":
-            label = f"R={event.fields.get('r')} W={event.fields.get('w')}"
-            if event.fields.get("mode") == "strict":
+        if isinstance(event, QuorumChanged):
+            label = f"R={event.r} W={event.w}"
+            if event.mode == "strict":
                 label += " strict"
             if label != previous:
                 yield Intervention(event.at_ms, escape_unprintable(label), is_recovery=False)
@@ -68,50 +66,33 @@ def find_actions(events: Iterable[NodeEvent]) -> list[Action]:
     Every affected node reports a fault, and does so again when it restarts.
     """
     on_nodes = []
-    starts: dict[str, list[NodeEvent]] = {}
-    ends: dict[str, list[NodeEvent]] = {}
+    starts: dict[str, list[FaultSet]] = {}
+    ends: dict[str, list[FaultLifted]] = {}
     for event in events:
-        if event.kind in OPERATOR_KINDS:
+        if isinstance(event, ActionEvent):
             on_nodes.append(event)
-        elif event.kind in INTERVENTION_KINDS:
-            reports = starts if event.kind == "fault_set" else ends
-            reports.setdefault(str(event.fields.get("fault")), []).append(event)
+        elif isinstance(event, FaultSet):
+            starts.setdefault(event.fault.id, []).append(event)
+        elif isinstance(event, FaultLifted):
+            ends.setdefault(event.fault, []).append(event)
     by_command = groupby(on_nodes, attrgetter("at_ms", "kind"))
     actions = [Action(at_ms, list(group)) for (at_ms, _), group in by_command]
-    faults = {fault_id: _read_fault(group) for fault_id, group in starts.items()}
-    for fault_id, group in starts.items():
-        actions.append(Action(min(map(injection_time_ms, group)), group, faults[fault_id]))
+    faults = {}
+    for fault_id, reports in starts.items():
+        (faults[fault_id],) = merge_fault_reports(report.fault for report in reports)
+        began_ms = min(report.injected_ms for report in reports)
+        actions.append(Action(began_ms, reports, faults[fault_id]))
     for fault_id, group in ends.items():
         fault = faults.get(fault_id)
         actions.append(Action(_end_ms(group[0], fault), group, fault))
     return sorted(actions, key=attrgetter("at_ms"))
 
 
-def _end_ms(report: NodeEvent, fault: LinkFault | None) -> int:
+def _end_ms(report: FaultLifted, fault: LinkFault | None) -> int:
     """Return when a fault ended. Its expiry is reported late if the node was down at the time."""
-    if report.fields.get("by") == "expired" and fault and fault.expires_ms:
+    if report.by == "expired" and fault and fault.expires_ms:
         return min(report.at_ms, fault.expires_ms)
     return report.at_ms
-
-
-def _read_fault(reports: Sequence[NodeEvent]) -> LinkFault | None:
-    """Rebuild a fault from its `fault_set` events, or return None if they are malformed.
-
-    Nodes before release 0.17.0 do not report the effects of a link fault.
-    """
-    fields = reports[0].fields
-    known = {name: fields[name] for name in LinkFault.__struct_fields__ if name in fields}
-    known |= {"id": fields.get("fault"), "kind": fields.get("fault_kind")}
-    try:
-        by_node = msgspec.convert([event.fields.get("links") for event in reports], list[list[str]])
-        known["links"] = [link.split(">") for link in sorted(set[str]().union(*by_node))]
-        if not known["links"]:
-            known["nodes"] = sorted(
-                {str(event.fields.get("member", event.node)) for event in reports}
-            )
-        return msgspec.convert(known, LinkFault)
-    except msgspec.ValidationError:
-        return None
 
 
 def _label(action: Action) -> Intervention:

@@ -13,13 +13,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from kvctl.analysis.diagrams.space_time import TimelineRow
-from kvctl.analysis.event_format import PACE_KINDS, integer_field
+from kvctl.analysis.event_format import PACE_KINDS
 from kvctl.engine.lateness import describe_late_node, describe_lateness, find_lateness
 from kvctl.engine.operator_events import OPERATOR_KINDS
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names, natural_order, summarize_list
 from kvctl_node.membership.pace import Pace
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import NodeEvent, PeerLate, PeerPrompt, PeerUnreachable, WasStalled
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
 
 QUIET_MS = 2000
@@ -60,8 +60,8 @@ class LatenessReplay:
             yield from self._judge(burst)
 
     def _apply(self, event: NodeEvent) -> None:
-        node, peer = direction = event.node, str(event.fields.get("peer"))
-        action, member = OPERATOR_KINDS.get(event.kind), str(event.fields.get("member"))
+        node, peer = direction = event.node, event.subject
+        action, member = OPERATOR_KINDS.get(event.kind), event.subject
         if event.kind == "member_left" or (action and not action.is_recovery):
             self._halted.add(member)
         elif event.kind == "node_started":  # A restart discards the measurements at both ends.
@@ -69,34 +69,32 @@ class LatenessReplay:
             self._halted.discard(node)
             self._commits_ms.pop(node, None)
             self._paces = {ends: pace for ends, pace in self._paces.items() if node not in ends}
-        elif event.kind == "peer_unreachable":
+        elif isinstance(event, PeerUnreachable):
             self._unreachable.add(direction)
-            if event.fields.get("reason") in _EXIT_REASONS:
+            if event.reason in _EXIT_REASONS:
                 self._responding.discard(peer)
         elif event.kind == "peer_reachable":
             self._unreachable.discard(direction)
             self._responding.add(peer)
-        elif event.kind in PACE_KINDS:
-            self._apply_pace(event, peer)
-        elif event.kind == "was_stalled" and any(node in ends for ends in self._paces):
+        elif isinstance(event, PeerLate | PeerPrompt):
+            self._apply_pace(event)
+        elif isinstance(event, WasStalled) and any(node in ends for ends in self._paces):
             # Only a late link guarantees a later report, which replaces this figure.
-            self._commits_ms[node] = integer_field(event, "commit_ms")
+            self._commits_ms[node] = event.commit_ms or 0
         elif action:
             self._halted.discard(member)
 
-    def _apply_pace(self, event: NodeEvent, peer: str) -> None:
-        if event.kind == "peer_late":
-            self._paces[event.node, peer] = PeerSnapshot(
-                pace=str(event.fields.get("pace")),
-                round_trip_ms=integer_field(event, "round_trip_ms"),
-                commit_ms=integer_field(event, "commit_ms"),
+    def _apply_pace(self, event: PeerLate | PeerPrompt) -> None:
+        if isinstance(event, PeerLate):
+            self._paces[event.node, event.peer] = PeerSnapshot(
+                pace=event.pace, round_trip_ms=event.round_trip_ms, commit_ms=event.commit_ms or 0
             )
         else:
-            self._paces.pop((event.node, peer), None)
-        for name, field in ((peer, "commit_ms"), (event.node, "own_commit_ms")):
-            # Nodes before release 0.20.0 log neither field, but a prompt peer implies fast disks.
-            if field in event.fields or event.kind == "peer_prompt":
-                self._commits_ms[name] = integer_field(event, field)
+            self._paces.pop((event.node, event.peer), None)
+        for name, commit_ms in ((event.peer, event.commit_ms), (event.node, event.own_commit_ms)):
+            # Even if the commits were not recorded, a prompt peer implies fast disks.
+            if commit_ms is not None or isinstance(event, PeerPrompt):
+                self._commits_ms[name] = commit_ms or 0
 
     def _snapshot(self, name: str) -> NodeSnapshot:
         peers = {
@@ -153,7 +151,7 @@ def _recovery_row(subject: str, burst: Sequence[NodeEvent], nodes: set[str]) -> 
 
 def _evidence(burst: Sequence[NodeEvent], nodes: set[str], kind: str) -> Sequence[NodeEvent]:
     """Return the events that involve `nodes`, and only those of `kind` if there are any."""
-    involved = [event for event in burst if nodes & {event.node, str(event.fields.get("peer"))}]
+    involved = [event for event in burst if nodes & {event.node, event.subject}]
     return [event for event in involved if event.kind == kind] or involved or burst
 
 

@@ -6,7 +6,6 @@ that they are about, which keeps a partition to one page, and the repeated outag
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -17,18 +16,18 @@ from kvctl.analysis.event_format import (
     describe_events,
     described_event,
     group_events,
-    integer_field,
     liveness_subject,
+    of_type,
     outage_reason,
+    total_event,
 )
 from kvctl.analysis.happened_before import EventKey, event_key
 from kvctl.analysis.timeline.failure_periods import PERIOD_GAP_MAX_MS
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
-from kvctl_node.protocol.events import NodeEvent
-
-_QUEUE_LENGTH = re.compile(r" \(\d+ pending\)$")
+from kvctl_node.protocol.event_text import describe_action
+from kvctl_node.protocol.events import HintDelivered, HintEvent, HintStored, NodeEvent
 
 
 @dataclass
@@ -45,7 +44,7 @@ class _Fold:
             return False
         by_subject = self.reporters | other.reporters
         everyone = set[str]().union(*by_subject.values())
-        if "target" in self.events[0].fields:  # A total of hints, for one side of a partition.
+        if isinstance(self.events[0], HintEvent):  # A total of hints, for one side of a partition.
             return everyone.isdisjoint(by_subject)
         return all(everyone - {name} <= found for name, found in by_subject.items())
 
@@ -92,7 +91,7 @@ def _merge_subjects(
             claim = first.kind in OUTAGE_KINDS, first.kind == "member_down", outage_reason(group)
         elif first.kind in ("hint_stored", "hint_delivered"):
             claim = first.kind, event_key(group[-1]) in finals
-        subject = member or str(first.fields.get("target"))
+        subject = first.subject
         new = _Fold(group, {subject: {event.node for event in group}})
         index = len(folds)
         for earlier in reversed(range(next_index[subject, bool(member)], index) if claim else ()):
@@ -118,11 +117,12 @@ def _row(group: Sequence[NodeEvent], finals: Collection[EventKey]) -> TimelineRo
     nodes = format_names({event.node for event in group})
     # Neither a queue's length nor the number of records adds up with the counts of hints.
     if event_key(group[-1]) in finals:
-        hints = pluralize(sum(integer_field(event, "count") for event in group), "hint")
-        targets = format_names({str(event.fields.get("target")) for event in group})
+        hints = pluralize(sum(event.count for event in of_type(HintEvent, group)), "hint")
+        targets = format_names({event.subject for event in group})
         text = escape_unprintable(f"{targets} caught up on {hints} from {nodes}")
-    elif group[0].kind == "hint_stored":
-        text = _QUEUE_LENGTH.sub("", describe_events(group))
+    elif isinstance(group[0], HintStored):
+        action = describe_action(total_event(group), with_queue=False)
+        text = escape_unprintable(f"{nodes} {action}")
     elif group[0].kind == "copies_brought_home":
         text = escape_unprintable(f"{nodes} finished handoff to the primary replicas")
     else:
@@ -135,11 +135,11 @@ def final_deliveries(events: Sequence[NodeEvent]) -> Iterator[EventKey]:
     holders: defaultdict[str, set[str]] = defaultdict(set)
     incomplete: set[str] = set()
     for event in events:
-        target = str(event.fields.get("target"))
+        target = event.subject
         if event.kind == "hint_dropped":
             incomplete.add(target)
-        elif event.kind in ("hint_stored", "hint_delivered"):
-            if event.fields.get("queued") == 0:
+        elif isinstance(event, HintStored | HintDelivered):
+            if not event.queued:
                 holders[target].discard(event.node)
             else:
                 holders[target].add(event.node)

@@ -38,7 +38,7 @@ from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.config.sections import TimingConfig
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import MerkleRound, NodeEvent
 
 
 def timeline_rows(
@@ -80,7 +80,7 @@ def timeline_rows(
 
 def _is_reaction(event: NodeEvent) -> bool:
     has_other_row = event.kind in INTERVENTION_KINDS or event.kind in PACE_KINDS
-    exchange = event.fields.get("trigger"), event.fields.get("state")
+    exchange = (event.trigger, event.state) if isinstance(event, MerkleRound) else None
     is_minor = is_routine(event) or exchange == ("background", "interrupted")
     return not (has_other_row or is_minor or read_failures(event))
 

@@ -20,13 +20,14 @@ from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
 from kvctl.client.arguments import check_key
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.operator_events import OPERATOR, OPERATOR_KINDS
+from kvctl.engine.event_parsing import ALL_EVENT_KINDS, read_event
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat, escape_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
 
-_KINDS = (*EVENT_KINDS, *OPERATOR_KINDS)
+_KINDS = tuple(ALL_EVENT_KINDS)
 
 
 @command("events", needs=Capability.EVENTS, diagrams=True)
@@ -78,7 +79,7 @@ def events(
             event = read_event(line)  # None for a line truncated by a full disk
             if event is None or (kind and event.kind not in kind):
                 continue
-            if node and name == OPERATOR and str(event.fields.get("member")) not in files.by_name:
+            if node and name == OPERATOR and event.subject not in files.by_name:
                 continue
             if key is not None and not mentions_key(event, key.decode()):
                 continue
@@ -110,7 +111,7 @@ def _check_kinds(kinds: Iterable[str]) -> None:
 
 def _print_diagram(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
     """Print the events as a Mermaid diagram or a ShiViz log, depending on `-o`."""
-    details = {event_key(event): format_fields(event.fields) for event in events}
+    details = {event_key(event): format_fields(event.details()) for event in events}
     if run.out.format is OutputFormat.MERMAID:
         run.out.content(mermaid_diagram(events, nodes, details).encode())
         return
@@ -120,7 +121,7 @@ def _print_diagram(run: Invocation, events: list[NodeEvent], nodes: list[str]) -
 
 def format_event(event: NodeEvent) -> str:
     """Format an event as a line such as `12:03:04.120  n1  hint_stored  target=n3 key=user:1`."""
-    details = " ".join(f"{name}={_format_field(value)}" for name, value in event.fields.items())
+    details = " ".join(f"{name}={_format_field(value)}" for name, value in event.details().items())
     return f"{format_local_time(event.at_ms)}  {event.node}  {event.kind}  {details}".rstrip()
 
 

@@ -25,7 +25,7 @@ from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names, summarize_list
 from kvctl_node.membership.failure_detector import window_ms
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import MemberSuspected, NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
@@ -170,7 +170,7 @@ def read_suspicion_events(directory: ClusterDirectory, viewers: Iterable[str]) -
     """Read the current suspect and down events from the event logs of `viewers`."""
     events_by_pair: dict[tuple[str, str], list[NodeEvent]] = {}
     for event in read_events(directory, viewers, containing=b'"member_'):
-        events = events_by_pair.setdefault((event.node, str(event.fields.get("member"))), [])
+        events = events_by_pair.setdefault((event.node, event.subject), [])
         if event.kind == "member_suspected":  # The member is no longer down, if it was.
             events[:] = [earlier for earlier in events if earlier.kind != "member_down"]
         if event.kind in _STATE_BY_EVENT:
@@ -194,8 +194,7 @@ def describe_suspicion_times(
         of_kind = [event for event in events if event.kind == kind]
         if of_kind:
             first = min(of_kind, key=lambda event: event.at_ms)
-            because = first.fields.get("because")
-            why = f" ({because})" if because else ""
+            why = f" ({first.because})" if isinstance(first, MemberSuspected) else ""
             parts.append(f"{state} since {format_local_time(first.at_ms)}{why}")
     return " and ".join(parts)
 

@@ -22,6 +22,7 @@ from kvctl.cli.parameters import Seconds
 from kvctl.cli.registration import command
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.event_parsing import read_event
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.processes.client_load import may_have_lost_rows, parse_rows
 from kvctl.processes.log_tail import read_lines
@@ -29,7 +30,7 @@ from kvctl.processes.logs import peek_kind
 from kvctl.schemas.timeline import TimelineDocument, TimelineRowDocument
 from kvctl.terminal.output import Table
 from kvctl.text.node_names import natural_order, summarize_list
-from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
+from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 
 _CLIENTS = "the clients"
 

@@ -38,7 +38,7 @@ from kvctl.terminal.output import Output
 from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeyWritten, WritesSkipped
 
 POLL_INTERVAL_S = 0.1
 CONFIRM_TIMEOUT_S = 2.0
@@ -185,15 +185,15 @@ def _follow(
 
 def _poll_changes(feed: ChangeFeed, keys: _KeyFilter) -> Iterator[Change]:
     for event in feed.poll():
-        if event.kind == "writes_skipped":
+        if isinstance(event, WritesSkipped):
             _reject_skipped_writes(event, keys.prefix)
-        elif event.kind == "key_written" and keys.matches(str(event.fields.get("key"))):
+        elif isinstance(event, KeyWritten) and keys.matches(event.key):
             yield Change(event, feed.position)
 
 
-def _reject_skipped_writes(event: NodeEvent, prefix: str) -> None:
+def _reject_skipped_writes(event: WritesSkipped, prefix: str) -> None:
     """Raise `MissedChangesError` unless a `writes_skipped` event excludes the prefix."""
-    if not prefix.startswith(tuple(event.fields.get("watched", ()))):
+    if not prefix.startswith(tuple(event.watched)):
         scope = ", which may include keys with this prefix" if prefix else ""
         raise MissedChangesError(
             f"missed writes that {event.node} left out of its event log while it knew of no "

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated
 
-from msgspec.structs import replace
-
 from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
+from kvctl.analysis.event_format import format_fields
 from kvctl.analysis.keys.copy_table import concurrent_dots, describe_comparison, describe_rebuild
-from kvctl.analysis.keys.key_history import WriteEffect, match_dots, parse_write, trace_history
+from kvctl.analysis.keys.key_history import WriteEffect, match_dots, trace_history
 from kvctl.analysis.keys.key_log import KeyLog
 from kvctl.analysis.keys.stored_records import format_dots
 from kvctl.analysis.keys.typed_values import explain_parts
@@ -34,6 +33,7 @@ from kvctl_node.causality.causal_context import highest_by_actor, split_actor
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.causality.expiry import without_expired
 from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.events import ClockTruncated, KeyWritten, NodeEvent
 
 _HIDDEN_FIELDS = ("key", "keys", "actors")
 
@@ -234,18 +234,19 @@ def _print_timeline(
     renumbered = {
         (write.at_ms, write.logged_dot): write for write, *_ in history if write.logged_dot
     }
-    shown = []
-    for event in log.timeline():
-        fields = {name: value for name, value in event.fields.items() if name not in _HIDDEN_FIELDS}
-        if event.kind == "key_written" and (
-            write := renumbered.get((event.at_ms, parse_write(event).dot))
-        ):
+
+    def describe(event: NodeEvent) -> str:
+        fields = {
+            name: value for name, value in event.details().items() if name not in _HIDDEN_FIELDS
+        }
+        if isinstance(event, KeyWritten) and (write := renumbered.get((event.at_ms, event.dot))):
             fields |= {"dot": write.dot, "version": sorted(write.saw.items())}
             fields |= {"unseen": write.unseen, "reported_as": write.logged_dot}
-        elif event.kind == "clock_truncated":
+        elif isinstance(event, ClockTruncated):
             fields["dropped"] = [
-                split_actor(entry.rpartition(":")[0])[0] for entry in fields["dropped"]
+                split_actor(entry.rpartition(":")[0])[0] for entry in event.dropped
             ]
-        shown.append(replace(event, fields=fields))
-    for line in timeline_text(shown, names).splitlines():
+        return f"{event.kind}  {format_fields(fields)}".rstrip()
+
+    for line in timeline_text(log.timeline(), names, describe).splitlines():
         run.out.line(escape_line(line.encode()) if not run.out.is_terminal else line)

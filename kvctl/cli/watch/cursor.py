@@ -8,11 +8,12 @@ from contextlib import closing
 from itertools import islice
 
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
+from kvctl.engine.event_parsing import read_event
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.log_tail import LogTail
 from kvctl_node.config.node_layout import EVENT_FILE
-from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
 
 EVENTS_PER_POLL = 1024
 """The most events that one poll yields, and that are read ahead from each node."""

@@ -37,7 +37,7 @@ class OutdatedLines:
         """Record a key's newest line."""
         self._lines.pop(change.key, None)
         if expects_later_line(change, outcome):
-            self._lines[change.key] = _OutdatedLine(change.event.fields["op"], time.monotonic())
+            self._lines[change.key] = _OutdatedLine(change.event.op, time.monotonic())
             if len(self._lines) >= OUTDATED_KEYS_MAX:
                 self.close()
 

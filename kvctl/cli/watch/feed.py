@@ -39,7 +39,7 @@ from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import MEMBERSHIP_POLL_INTERVAL_S
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.membership.rebuild_reason import RebuildReason
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import NodeEvent, PeerReachable, RebuildStarted
 
 _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
 
@@ -132,8 +132,8 @@ class ChangeFeed:
             log = self._logs[event.node]
             self._warn_if_erased(event, log.last)
             log.advance()
-            if event.kind == "peer_reachable":
-                self._require_log(str(event.fields.get("peer")))
+            if isinstance(event, PeerReachable):
+                self._require_log(event.peer)
             yield event
 
     def close(self) -> None:
@@ -148,11 +148,11 @@ class ChangeFeed:
             self._warn(f"{event.node} was reset, so keys may have been erased", RESTART_HINT)
         elif event.kind == "removed_from_cluster":
             self._removed.add(event.node)
-        elif event.kind == "rebuild_started":
+        elif isinstance(event, RebuildStarted):
             # A new node that reuses a name also reports a wiped disk. A wipe keeps the event log.
             is_joining = previous is None or event.node in self._removed
             self._removed.discard(event.node)
-            if event.fields["reason"] == RebuildReason.WIPED and not is_joining:
+            if event.reason == RebuildReason.WIPED and not is_joining:
                 message = f"{event.node} was wiped, which erased any keys that no other node holds"
                 self._warn(message, RESTART_HINT)
 

@@ -11,18 +11,18 @@ from kvctl.cli.watch.values import Outcome, lacks_write
 from kvctl.client.results import GetResult, Version
 from kvctl.terminal.output import Output, escape_line
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeyWritten
 
 
 class Change(NamedTuple):
     """A `key_written` event, its position in the feed, and the writes missed just before it."""
 
-    event: NodeEvent
+    event: KeyWritten
     position: str
 
     @property
     def key(self) -> str:
-        return str(self.event.fields["key"])
+        return self.event.key
 
 
 def show_initial(out: Output, result: GetResult, *, keys_only: bool) -> None:
@@ -57,11 +57,11 @@ def show_change(out: Output, change: Change, outcome: Outcome | None) -> None:
     elif current is not None and is_stale:
         cause = "may be stale" if current.found else "is stale, or the key has since been deleted"
         out.warn(f"{key} changed, but a read does not include that write; the read {cause}")
-    elif current is not None and change.event.fields["op"] == "del" and _has_tombstone(current):
+    elif current is not None and change.event.op == "del" and _has_tombstone(current):
         out.warn(f"{key} still exists, because a write was concurrent with its deletion")
     if out.is_json:
         _print_json(out, change, current)
-    elif change.event.fields["op"] == "del":
+    elif change.event.op == "del":
         _print_text(out, "del", key)  # Any current value has a line of its own.
     elif outcome is None:
         _print_text(out, "put", key)
@@ -75,22 +75,22 @@ def show_change(out: Output, change: Change, outcome: Outcome | None) -> None:
 
 def expects_later_line(change: Change, outcome: Outcome | None) -> bool:
     """Return True if the read contradicts the change's `op`, and `show_change` gives no warning."""
-    if not isinstance(outcome, GetResult) or outcome.found == (change.event.fields["op"] == "put"):
+    if not isinstance(outcome, GetResult) or outcome.found == (change.event.op == "put"):
         return False
     return not (lacks_write(outcome, change.event) or _has_tombstone(outcome))
 
 
 def _print_json(out: Output, change: Change, current: GetResult | None) -> None:
-    event, fields = change.event, change.event.fields
+    event = change.event
     out.json_line(
         {
             "at": event.at_ms,
             "node": event.node,
             "key": change.key,
-            "op": fields["op"],
-            "dot": fields["dot"],
-            **({"revision": fields["dot"][1]} if fields.get("how") == "paxos" else {}),
-            "sure": fields.get("sure", True),
+            "op": event.op,
+            "dot": event.dot,
+            **({"revision": event.dot[1]} if event.how == "paxos" else {}),
+            "sure": event.sure,
             "now": None if current is None else [item.to_json() for item in current.siblings],
             "position": change.position,
         }
@@ -111,9 +111,8 @@ def _has_tombstone(current: GetResult) -> bool:
     return any(sibling.deleted for sibling in current.siblings)
 
 
-def _is_overwritten(event: NodeEvent, current: GetResult) -> bool:
+def _is_overwritten(event: KeyWritten, current: GetResult) -> bool:
     # An update is combined with later ones, and a counter or a set has no single dot.
-    return event.fields.get("how") != "update" and all(
-        sibling.type == "value" and [*sibling.dot] != event.fields["dot"]
-        for sibling in current.siblings
+    return event.how != "update" and all(
+        sibling.type == "value" and sibling.dot != event.dot for sibling in current.siblings
     )

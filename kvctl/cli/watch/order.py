@@ -14,7 +14,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator
 
 from kvctl_node.causality.causal_context import split_actor
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeyWritten, NodeEvent
 
 
 def merge_causally(logs: Iterable[Iterable[NodeEvent]]) -> Iterator[NodeEvent]:
@@ -28,14 +28,14 @@ def merge_causally(logs: Iterable[Iterable[NodeEvent]]) -> Iterator[NodeEvent]:
             queues.remove(queue)
 
 
-def written_dot(event: NodeEvent) -> tuple[str, int] | None:
+def written_dot(event: KeyWritten) -> tuple[str, int] | None:
     """Return the actor and counter of a `key_written` event, or None if it names no actors.
 
     The events of linearizable keys and of early releases name none.
     """
     # The displayed counter continues across the node's actors, in the order of their epochs.
-    node, counter = event.fields["dot"]
-    actors: dict[str, int] = event.fields.get("actors", {})
+    node, counter = event.dot
+    actors = event.actors
     for (actor_node, _), actor in sorted((split_actor(actor), actor) for actor in actors):
         if actor_node == node:
             if counter <= actors[actor]:
@@ -49,16 +49,16 @@ class _EventQueue:
 
     def __init__(self, events: Iterable[NodeEvent]) -> None:
         self.events = deque(events)
-        self._writes: dict[str, list[NodeEvent]] = defaultdict(list)
+        self._writes: dict[str, list[KeyWritten]] = defaultdict(list)
         """The writes of each key, with the oldest last."""
         for event in reversed(self.events):
-            if event.kind == "key_written":
-                self._writes[event.fields["key"]].append(event)
+            if isinstance(event, KeyWritten):
+                self._writes[event.key].append(event)
 
     def pop(self) -> NodeEvent:
         event = self.events.popleft()
-        if event.kind == "key_written":
-            self._writes[event.fields["key"]].pop()
+        if isinstance(event, KeyWritten):
+            self._writes[event.key].pop()
         return event
 
     def has_predecessor(self, event: NodeEvent) -> bool:
@@ -66,7 +66,7 @@ class _EventQueue:
         first = self.events[0]
         if 0 < first.clock.get(first.node, 0) <= event.clock.get(first.node, 0):
             return True
-        if event.kind == "key_written" and (writes := self._writes.get(event.fields["key"])):
+        if isinstance(event, KeyWritten) and (writes := self._writes.get(event.key)):
             return _has_seen(event, writes[-1])
         return False
 
@@ -80,11 +80,11 @@ def _first_ready(queues: list[_EventQueue]) -> _EventQueue:
     return queues[0]
 
 
-def _has_seen(write: NodeEvent, other: NodeEvent) -> bool:
+def _has_seen(write: KeyWritten, other: KeyWritten) -> bool:
     """Return True if a write follows another write of the same key."""
-    if write.fields.get("how") == other.fields.get("how") == "paxos":
-        return bool(write.fields["dot"][1] > other.fields["dot"][1])
+    if write.how == other.how == "paxos":
+        return write.dot[1] > other.dot[1]
     if (dot := written_dot(other)) is None:
         return False
     actor, counter = dot
-    return bool(write.fields.get("actors", {}).get(actor, 0) >= counter)
+    return write.actors.get(actor, 0) >= counter

@@ -12,7 +12,7 @@ from kvctl.client.read_window import WINDOW_BYTES
 from kvctl.client.results import stored_object
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import GetDone
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeyWritten
 
 HELD_BYTES_MAX = 4 * WINDOW_BYTES
 """The size at which the values read so far are handed over before any more are read."""
@@ -59,14 +59,13 @@ def _read_group(client: Client, keys: Sequence[str]) -> list[Outcome]:
     return [outcomes[key] for key in takewhile(outcomes.__contains__, keys)]
 
 
-def lacks_write(current: GetResult, event: NodeEvent) -> bool:
+def lacks_write(current: GetResult, event: KeyWritten) -> bool:
     """Return whether a read has seen neither the write of a `key_written` event nor a successor.
 
     A read of a linearizable key is never stale, and a delete needs no tombstone to show its effect.
     The events of early releases name no actors, so their writes cannot be checked.
     """
-    fields = event.fields
-    if fields.get("how") == "paxos" or (fields["op"] == "del" and not current.found):
+    if event.how == "paxos" or (event.op == "del" and not current.found):
         return False
     dot = written_dot(event)
     return dot is not None and not stored_object(current).context.covers(*dot)

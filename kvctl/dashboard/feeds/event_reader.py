@@ -21,13 +21,14 @@ from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX
 from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
 from kvctl.client.sockets import NodeSockets, Socket
+from kvctl.engine.event_parsing import read_event
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.log_tail import LogTail
 from kvctl.processes.logs import peek_kind
 from kvctl_node.config import NodeSpec
 from kvctl_node.config.node_layout import EVENT_FILE
-from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
+from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 
 RESUBSCRIBE_MS = 1000
 BACKLOG_MIN = 200

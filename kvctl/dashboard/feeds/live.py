@@ -344,7 +344,7 @@ class LiveFeed:
         If the event ends an idle period, poll all nodes.
         """
         was_idle = self._schedule.on_event(event, self._clock())
-        involved = (event.node, event.fields.get("peer"), event.fields.get("member"))
+        involved = (event.node, event.subject)
         for name, wake in self._wake.items():
             if was_idle or (name in involved and event.kind in STATE_EVENTS):
                 wake.set()

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.analysis.cluster_view.observation import EventsMissed, Observation
+from kvctl.analysis.cluster_view.observation import EventsMissed, Observation, RecordedEvent, Report
 from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
 from kvctl.dashboard.feeds.base import FeedError
@@ -76,7 +76,9 @@ class FeedRecorder:
         if self._dropped:
             self._write(EventsMissed(observation.at_ms, self._dropped))
             self._dropped = 0
-        self._write(observation)
+        self._write(
+            RecordedEvent.of(observation) if isinstance(observation, NodeEvent) else observation
+        )
 
     def close(self) -> None:
         """Close the file. Calling this more than once is safe."""
@@ -93,7 +95,7 @@ class FeedRecorder:
         self._events += 1
         return self._events <= EVENTS_PER_S_MAX
 
-    def _write(self, line: RecordingHeader | Observation) -> None:
+    def _write(self, line: RecordingHeader | Report | RecordedEvent) -> None:
         if self.problem or self._closed:
             return
         data = self._encode(line) + b"\n"

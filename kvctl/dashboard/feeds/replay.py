@@ -20,6 +20,8 @@ from kvctl.analysis.cluster_view.observation import (
     NodeResponse,
     NodeSilent,
     Observation,
+    RecordedEvent,
+    Report,
 )
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -135,20 +137,21 @@ def read_recording(path: Path) -> Recording:
     if first_line is None:
         raise FeedError(f"{path} is empty", hint=_HOW_TO_RECORD)
     header = _parse_header(path, first_line)
-    decoder = msgspec.json.Decoder(Observation)
+    decoder = msgspec.json.Decoder(Report | RecordedEvent)
     memory = MemoryGuard()
     observations: list[Observation] = []
     is_truncated = False
     for number, line in enumerate(lines, 2):
         memory.before_decoding(line)
         try:
-            observations.append(decoder.decode(line))
+            entry = decoder.decode(line)
         except DECODE_ERRORS as error:
             if not line.endswith(b"\n") and next(lines, None) is None:
                 is_truncated = True
                 break
             reason = describe_decode_error(error, line)
             raise FeedError(f"invalid entry on line {number} of {path}: {reason}") from error
+        observations.append(entry.to_event() if isinstance(entry, RecordedEvent) else entry)
     if not any(isinstance(observation, ClusterObservation) for observation in observations):
         reason = "is truncated" if is_truncated else "ends"
         raise FeedError(f"nothing to replay: {path} {reason} right after its header")

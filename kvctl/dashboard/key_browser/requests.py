@@ -21,11 +21,12 @@ from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
 from kvctl.dashboard.key_browser import typed_edits
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.event_parsing import read_event
 from kvctl.errors import KvctlError
 from kvctl.schemas.cluster import PlaceDocument
 from kvctl.text.durations import parse_ttl
 from kvctl_node.errors import ConditionFailedError, StoreError
-from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
 
 PAGE_KEYS = 100
 PREVIEW_BYTES = 200

@@ -31,7 +31,7 @@ from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl.text.write_waits import describe_waits
 from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeysRepaired, NodeEvent
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
 
@@ -285,7 +285,7 @@ _MERKLE_OVERVIEW = (
 
 
 def explain_comparison(
-    pair: Pair, ring: PartitionMap, levels: Sequence[LevelDiff], repair: NodeEvent | None
+    pair: Pair, ring: PartitionMap, levels: Sequence[LevelDiff], repair: KeysRepaired | None
 ) -> Explanation:
     """Explain how a pair of nodes finds the keys that differ.
 
@@ -321,15 +321,14 @@ def _describe_differences(levels: Sequence[LevelDiff]) -> Iterator[str]:
         )
 
 
-def _describe_repair(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterator[str]:
+def _describe_repair(pair: Pair, ring: PartitionMap, repair: KeysRepaired | None) -> Iterator[str]:
     if repair is None:
         return
-    keys = repair.fields.get("keys")
-    names = [key for key in keys if isinstance(key, str)] if isinstance(keys, list) else []
+    names = repair.keys or ()
     repaired_at = format_local_time(repair.at_ms)[:8]
     for name in names[:KEYS_NAMED_MAX]:
         path = " > ".join(merkle_path(pair, name.encode(), ring))
         yield f"Key {name} was repaired at {repaired_at} after the hashes differed along {path}."
-    more = int(repair.fields.get("count", len(names))) - len(names[:KEYS_NAMED_MAX])
+    more = repair.count - len(names[:KEYS_NAMED_MAX])
     if more > 0:
         yield f"{pluralize(more, 'more key was', 'more keys were')} repaired at the same time."

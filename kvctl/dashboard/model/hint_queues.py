@@ -10,6 +10,7 @@ from kvctl.analysis.cluster_view.connectivity import cut_links
 from kvctl.analysis.cluster_view.snapshot import ClusterView, HintQueueView
 from kvctl.cluster.hint_states import HintDiagnoser, HintState
 from kvctl.text.node_names import natural_order
+from kvctl_node.protocol.events import HintDelivered
 
 DELIVERED, EMPTY = "delivered", "empty"
 
@@ -59,10 +60,10 @@ def _was_delivered(view: ClusterView, queue: HintQueueView) -> bool:
     """Return whether a delivery emptied the queue. Hints can also be dropped, or lost in a wipe."""
     peak_ms, _ = queue.peak
     return queue.is_delivered or any(
-        event.kind == "hint_delivered"
+        isinstance(event, HintDelivered)
         and event.node == queue.holder
         and event.at_ms >= peak_ms
-        and event.fields.get("target") == queue.latest.target
-        and not event.fields.get("queued")
+        and event.target == queue.latest.target
+        and not event.queued
         for event in reversed(view.events)
     )

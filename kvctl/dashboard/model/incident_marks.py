@@ -50,7 +50,7 @@ def _is_explained(view: ClusterView, change: StateChange) -> bool:
     in the state that it has now left.
     """
     after_ms = change.at_ms if change.after_ms is None else change.after_ms
-    actions = [event for event in view.events if event.fields.get("member") == change.node]
+    actions = [event for event in view.events if event.subject == change.node]
     reversals = _REVERSALS.get(change.what, ())
     reversed_ms = max(
         (event.at_ms for event in actions if event.kind in reversals and event.at_ms < after_ms),

@@ -54,7 +54,7 @@ from kvctl.engine.operator_events import OPERATOR, OPERATOR_KINDS
 from kvctl.errors import HomeError
 from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, stabilize_width
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeyEvent, NodeEvent
 
 EVENTS_SHOWN_MAX = 500
 """Maximum number of rows."""
@@ -143,7 +143,7 @@ class TimelinePage(Page):
         if not isinstance(entry, TimelineRow):
             return None
         # A row about several keys has the time of the first, but names the latest.
-        return described_event(entry.events) if "key" in entry.anchor.fields else entry.anchor
+        return described_event(entry.events) if isinstance(entry.anchor, KeyEvent) else entry.anchor
 
     @property
     def cursor_node(self) -> str:
@@ -156,7 +156,7 @@ class TimelinePage(Page):
         if not isinstance(entry, TimelineRow) or event is None:
             return ""
         if event.node == OPERATOR:
-            return str(event.fields.get("member", ""))
+            return event.subject
         return entry.subject or liveness_subject(event) or event.node
 
     def menu(self, context: RenderContext) -> Menu | None:
@@ -246,7 +246,7 @@ class TimelinePage(Page):
             return [Text(f"counted by the clients: {entry.details}")]
         if event is None:
             return []
-        label, fields = format_local_time(event.at_ms), Text(format_fields(event.fields))
+        label, fields = format_local_time(event.at_ms), Text(format_fields(event.details()))
         if (count := len(self.selected_events)) > 1:  # Its figures would differ from the row's.
             label = f"1 of this row's {count} events:"
             fields = Text("press Enter for the time and fields of each event", DIM)
@@ -280,7 +280,7 @@ class TimelinePage(Page):
         by_key = {event_key(event): event for entry in entries for event in _events_of(entry)}
         events = sort_causally(by_key.values())
         colors = [_column_color(self._last_context, name) for name in nodes]
-        details = {event_key(event): format_fields(event.fields) for event in events}
+        details = {event_key(event): format_fields(event.details()) for event in events}
         texts = {
             "txt": rows_text(entries, nodes),
             "svg": timeline_svg(entries, nodes, colors),
@@ -311,7 +311,7 @@ def _key(entry: TimelineEntry) -> str:
 
 def _matches_filter(context: RenderContext, event: NodeEvent) -> bool:
     return not context.filter or context.matches(
-        event.kind, event.node, format_fields(event.fields), describe_events([event])
+        event.kind, event.node, format_fields(event.details()), describe_events([event])
     )
 
 
@@ -325,7 +325,7 @@ def _filter_entries(
     for entry in entries:
         events = _events_of(entry)
         matching = [event for event in events if _matches_filter(context, event)]
-        if 0 < len(matching) < len(events) and "key" in events[0].fields:
+        if 0 < len(matching) < len(events) and isinstance(events[0], KeyEvent):
             yield plain_row(matching)
         elif matching or context.matches(entry.text):
             yield entry

@@ -26,7 +26,7 @@ from kvctl.dashboard.widgets.repair_bar import describe_outcome, progress_bar
 from kvctl.engine.repair_progress import exchange_progress
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.admin_messages import ComparisonRow
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeysRepaired, NodeEvent
 from kvctl_node.ring.partition_map import PartitionMap
 
 PAIR_COLUMNS = (
@@ -90,13 +90,12 @@ def has_unrepaired_keys(exchange: ComparisonRow | None) -> bool:
     )
 
 
-def last_repairs(events: Iterable[NodeEvent]) -> dict[Pair, NodeEvent]:
+def last_repairs(events: Iterable[NodeEvent]) -> dict[Pair, KeysRepaired]:
     """Return each pair's last `keys_repaired` event, keyed by the pair in both orders."""
     repairs = {}
     for event in events:
-        peer = event.fields.get("peer")
-        if event.kind == "keys_repaired" and isinstance(peer, str):
-            repairs[event.node, peer] = repairs[peer, event.node] = event
+        if isinstance(event, KeysRepaired):
+            repairs[event.node, event.peer] = repairs[event.peer, event.node] = event
     return repairs
 
 
@@ -144,7 +143,7 @@ def _pair_row(
     pair: Pair,
     roots_match: bool | None,
     shared: int,
-    repair: NodeEvent | None,
+    repair: KeysRepaired | None,
 ) -> Row:
     exchange = latest_exchange(context.view, pair)
     start = (Cell("-".join(pair), "bold"), _state_cell(context, pair, exchange, roots_match))
@@ -154,7 +153,7 @@ def _pair_row(
     last_repair = "-"
     if repair is not None:
         age = _format_since(repair.at_ms, context.now_ms)
-        count = repair.fields.get("count")
+        count = repair.count
         last_repair = f"{count} key{'' if count == 1 else 's'} {age} ago"
     style = DIM if exchange.finished else PLAIN
     diff_style = WARN if exchange.keys_differing > exchange.keys_repaired else style

@@ -27,10 +27,10 @@ from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import open_identity
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.ports import Arrivals, Instant
-from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, ReplyMessage
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
+from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.ring.partition_map import PartitionMap
@@ -139,9 +139,9 @@ class SimulatedHosts:
     def on_reply(self, name: str, reply: ClientReply) -> None:
         """Handle a reply to a request that was passed to `send`."""
 
-    def on_event(self, name: str, event: Event) -> None:
+    def on_event(self, name: str, event: NodeEvent) -> None:
         """Record an event that a node emitted."""
-        self.events.append((name, event.kind, event.fields))
+        self.events.append((name, event.kind, event.details()))
 
     def on_new_host(self, host: Host) -> None:
         """Handle the addition of a host."""

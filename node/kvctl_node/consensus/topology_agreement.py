@@ -42,6 +42,13 @@ from kvctl_node.protocol.consensus_messages import (
     MapPromise,
     MapStatus,
 )
+from kvctl_node.protocol.events import (
+    ChangeTakenBack,
+    MapChainRead,
+    MapDiffers,
+    MapForced,
+    MapLearned,
+)
 from kvctl_node.protocol.peer_messages import PeerMessage
 from kvctl_node.ring.node_spec import MemberRole
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
@@ -287,7 +294,7 @@ class ConsensusCoordinator:
         if message.epoch == self.topology_log.epoch > 0 and message.hash != newest.hash:
             ours, theirs = newest.hash.hex(), message.hash.hex()
             self._outbox.record(
-                "map_differs", peer=sender, epoch=message.epoch, ours=ours, theirs=theirs
+                MapDiffers(peer=sender, epoch=message.epoch, ours=ours, theirs=theirs)
             )
         if message.asks:
             self._outbox.send(sender, self.status(answers=message.asks))
@@ -322,7 +329,7 @@ class ConsensusCoordinator:
             return
         if self.topology_log.is_caught_up(self.name, self._reports.responses_to(self._catch_up_id)):
             self.topology_log.mark_current()
-            self._outbox.record("map_chain_read", epoch=self.topology_log.newest.epoch)
+            self._outbox.record(MapChainRead(epoch=self.topology_log.newest.epoch))
 
     def on_map_news(self, sender: str, message: MapNews, now: Instant) -> None:
         """Learn a decided topology. Many peers announce the same one, and decoding it is costly."""
@@ -344,20 +351,21 @@ class ConsensusCoordinator:
         self.learned_s = now.monotonic_s
         self.next_s = self._next_attempt_s = 0.0
         self._outbox.record(
-            "map_learned",
-            epoch=cluster_map.epoch,
-            hash=cluster_map.hash.hex(),
-            phase=cluster_map.phase.name.lower(),
+            MapLearned(
+                epoch=cluster_map.epoch,
+                hash=cluster_map.hash.hex(),
+                phase=cluster_map.phase.name.lower(),
+            )
         )
         proposed_hash, cancel_reason = self._cancellation
         if cancel_reason and proposed_hash == cluster_map.hash:
-            self._outbox.record("change_taken_back", epoch=cluster_map.epoch, why=cancel_reason)
+            self._outbox.record(ChangeTakenBack(epoch=cluster_map.epoch, why=cancel_reason))
         if self.topology_log.may_be_stale:
             self._send_catch_up_query()  # writes may be waiting for a node that has just joined
 
     def force(self, cluster_map: ClusterMap, now: Instant) -> None:
         """Adopt a topology without consensus, on an operator's authority."""
-        self._outbox.record("map_forced", epoch=cluster_map.epoch)
+        self._outbox.record(MapForced(epoch=cluster_map.epoch))
         self._learn(cluster_map, now)
 
     # ------------------------------------------------------------ proposer

@@ -39,6 +39,7 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
     UpdateOperation,
 )
+from kvctl_node.protocol.events import KeyWritten
 from kvctl_node.replication.replica.local_replica import MintedVersion
 
 
@@ -85,11 +86,11 @@ def is_indeterminate(reply: ClientReply) -> bool:
     return type(reply) is Failed and reply.kind is FailureKind.INDETERMINATE
 
 
-def update_field(request: object) -> dict[str, str]:
-    """Return the field of a `key_written` event that names an update's operation, if any."""
+def update_name(request: object) -> str:
+    """Return the name of an update's operation, or "" for any other request."""
     if not isinstance(request, ClientUpdate):
-        return {}
-    return {"update": UpdateOperation(request.operation).name.lower()}
+        return ""
+    return UpdateOperation(request.operation).name.lower()
 
 
 def record_write_event(
@@ -109,21 +110,22 @@ def record_write_event(
     # A retry that finds its overwrite stored does not know which versions that one superseded.
     is_retry = request.kind == PutKind.OVERWRITE and (*minted.dot, 0) in seen.vector + seen.detached
     outbox.record(
-        "key_written",
-        key=request.key.decode("utf-8", "replace"),
-        op="del" if request.value is None else "put",
-        how=PutKind(request.kind).name.lower(),
-        **update_field(request),
-        dot=fold_dot(minted.dot, seen),
-        version=fold_version(seen),
-        **({"unseen": fold_gaps(seen)} if seen.detached else {}),
-        actors=highest_by_actor(seen),
-        **({"retry": True} if is_retry else {}),
-        siblings=minted.versions,
-        acked=tuple(acked),
-        hinted=_acked_fallbacks(plan, acked),
-        **({"away": plan.unreachable} if plan.degraded else {}),
-        **({} if is_confirmed else {"sure": False}),
+        KeyWritten(
+            key=request.key.decode("utf-8", "replace"),
+            op="del" if request.value is None else "put",
+            how=PutKind(request.kind).name.lower(),
+            update=update_name(request),
+            dot=fold_dot(minted.dot, seen),
+            version=fold_version(seen),
+            unseen=fold_gaps(seen) if seen.detached else (),
+            actors=highest_by_actor(seen),
+            retry=is_retry,
+            siblings=minted.versions,
+            acked=tuple(acked),
+            hinted=_acked_fallbacks(plan, acked),
+            away=plan.unreachable if plan.degraded else (),
+            sure=is_confirmed,
+        )
     )
 
 

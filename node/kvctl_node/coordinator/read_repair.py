@@ -18,6 +18,7 @@ from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.ports import Instant
+from kvctl_node.protocol.events import ReadRepaired
 from kvctl_node.protocol.peer_messages import ReplicaPut
 
 
@@ -63,7 +64,7 @@ class ReadRepair(NamedTuple):
         deadline_ms = now.wall_ms + here.timing.replica_timeout_ms
         message = ReplicaPut(self.message_id, key, content, recent, deadline_ms)
         here.outbox.send_to_all([node for node in stale if node != here.name], message)
-        here.outbox.record("read_repaired", key=key.decode("utf-8", "replace"), nodes=stale)
+        here.outbox.record(ReadRepaired(key=key.decode("utf-8", "replace"), nodes=stale))
         resolver.contents.update(dict.fromkeys(stale, content))
 
     def start_blocking(self, r: int, now: Instant) -> Quorum:

@@ -26,6 +26,7 @@ from kvctl_node.protocol.client_messages import (
     Failed,
     FailureCause,
 )
+from kvctl_node.protocol.events import RequestsFailed
 from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S, RequestCounts
 
 REPORT_INTERVAL_S: Final = 1.0
@@ -158,15 +159,16 @@ class RequestMeter:
         [(cause, _)] = report.causes.most_common(1)
         count = report.causes.total()
         self._outbox.record(
-            "requests_failed",
-            count=count,
-            rejected=count - report.unknown,
-            unknown=report.unknown,
-            first_ms=report.first_ms,
-            last_ms=report.last_ms,
-            cause=cause,
-            causes=dict(report.causes),
-            message=report.messages[cause],
+            RequestsFailed(
+                count=count,
+                rejected=count - report.unknown,
+                unknown=report.unknown,
+                first_ms=report.first_ms,
+                last_ms=report.last_ms,
+                cause=cause,
+                causes=dict(report.causes),
+                message=report.messages[cause],
+            )
         )
 
     def snapshot(self) -> dict[str, RequestCounts]:

@@ -78,6 +78,7 @@ from kvctl_node.coordinator.scan_digests import DIGEST_RANGES_MAX, assign_hashes
 from kvctl_node.errors import CORRUPTION_HINT, CorruptRecordError, FailureKind
 from kvctl_node.ports import Instant, Position
 from kvctl_node.protocol.client_messages import ClientScan, FailureCause, ScanDone
+from kvctl_node.protocol.events import ScanIncomplete
 from kvctl_node.protocol.peer_messages import (
     CORRUPT_RECORDS,
     ReplicaRefused,
@@ -214,7 +215,7 @@ class ScanCoordinator(RequestCoordinator):
             try:
                 self._pages[here.name] = read_range(here.ring, here.replica, scans[here.name])
             except CorruptRecordError as error:
-                here.outbox.record("scan_incomplete", reason=error.message)
+                here.outbox.record(ScanIncomplete(reason=error.message))
                 self._hint = CORRUPTION_HINT
         self._check_progress(now)
 

@@ -53,6 +53,7 @@ from kvctl_node.protocol.client_messages import (
     ClientUpdate,
 )
 from kvctl_node.protocol.consensus_messages import MapMessage
+from kvctl_node.protocol.events import MessageRefused, NodeStarted, PeerReachable, PeerUnreachable
 from kvctl_node.protocol.peer_messages import (
     Forward,
     GossipDeltas,
@@ -204,10 +205,10 @@ class Node:
         now = self._clock.read(now)
         identity = self.identity
         self.outbox.record(
-            "node_started",
-            generation=identity.generation,
-            actor_epoch=identity.actor_epoch,
-            storage_uuid=identity.storage_uuid,
+            NodeStarted(
+                actor_epoch=identity.actor_epoch,
+                storage_uuid=identity.storage_uuid,
+            )
         )
         self._membership.start(now)
         self.parts.replica.on_tick(now.wall_ms)
@@ -432,7 +433,7 @@ class Node:
 
     def _reject_message(self, sender: str, error: ProtocolError) -> None:
         self.rejected_messages += 1
-        self.outbox.record("message_refused", peer=sender, reason=error.message)
+        self.outbox.record(MessageRefused(peer=sender, reason=error.message))
 
     def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> None:
         """Handle a gossip digest, and start a rebuild if it shows that this disk is outdated."""
@@ -447,13 +448,13 @@ class Node:
             self._membership.on_ping(sender, message, now)
         elif self._liveness.mark_unreachable(sender):
             self._stopping_peers.add(sender)
-            self.outbox.record("peer_unreachable", peer=sender, reason="stopping")
+            self.outbox.record(PeerUnreachable(peer=sender, reason="stopping"))
             self._membership.on_link_lost(sender, now)
 
     def on_ping_ack(self, sender: str, message: PingAck, now: Instant) -> None:
         """Handle a probe response, and resume waiting work if the peer has become reachable."""
         if self._membership.on_ping_ack(sender, message, now):
-            self.outbox.record("peer_reachable", peer=sender)
+            self.outbox.record(PeerReachable(peer=sender))
             self._router.on_peer_reachable(now)
             self._handoff.wake()
             self._disk_check.on_peer_reachable()
@@ -461,7 +462,7 @@ class Node:
 
     def _on_peer_lost(self, peer: str, reason: str, now: Instant) -> None:
         """Notify the components that `peer` is unreachable, so that they stop waiting for it."""
-        self.outbox.record("peer_unreachable", peer=peer, reason=reason)
+        self.outbox.record(PeerUnreachable(peer=peer, reason=reason))
         self._stop_waiting_for(peer, now)
         self._membership.on_link_lost(peer, now)
 

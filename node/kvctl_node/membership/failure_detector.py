@@ -34,13 +34,19 @@ import heapq
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import StrEnum
-from typing import Any
 
 import msgspec
 
 from kvctl_node.membership.member import Member, StateKey, member_id
 from kvctl_node.membership.phi_accrual import PhiAccrual
 from kvctl_node.ports import Instant
+from kvctl_node.protocol.events import (
+    MemberAlive,
+    MemberDown,
+    MemberEvent,
+    MemberRefuted,
+    MemberSuspected,
+)
 
 WINDOW_MEMBERS = 10
 OBSERVER_GRACE_WINDOWS = 2
@@ -217,12 +223,12 @@ class FailureDetector:
 
     def evaluate(
         self, names: Iterable[str], reachable: Collection[str], now: Instant
-    ) -> list[tuple[str, dict[str, Any]]]:
-        """Update the liveness of the named members. Return the events as (kind, fields) pairs."""
+    ) -> list[MemberEvent]:
+        """Update the liveness of the named members, and return the events to log."""
         ordered, now_s = sorted(names), now.monotonic_s
         self._unread.update(ordered)
         self._collect_evidence(now_s)
-        events: list[tuple[str, dict[str, Any]]] = []
+        events: list[MemberEvent] = []
         for name in ordered:
             is_silent = now_s - self.members[name].fresh_s >= self.window_s
             if is_silent or name in self.not_up or name not in reachable:
@@ -260,7 +266,7 @@ class FailureDetector:
 
     def _evaluate_member(
         self, name: str, reachable: Collection[str], now_s: float
-    ) -> Iterator[tuple[str, dict[str, Any]]]:
+    ) -> Iterator[MemberEvent]:
         health = self.members[name]
         before, was_stale = health.belief, health.stale
         self._weigh_evidence(name, health, now_s)
@@ -270,16 +276,15 @@ class FailureDetector:
         else:
             health.belief = Liveness.UP
             self.not_up.discard(name)
-        fields = {"member": name, "member_generation": health.generation}
         refutes = was_stale and not health.stale
         if refutes:
-            yield "member_refuted", fields
+            yield MemberRefuted(name, health.generation)
         if health.belief == before:
             return
         if health.belief == Liveness.DOWN:
-            yield "member_down", {**fields, "observers": list(self.observers_of(name))}
+            yield MemberDown(name, health.generation, observers=list(self.observers_of(name)))
         elif health.belief == Liveness.UP:
-            yield "member_alive", fields
+            yield MemberAlive(name, health.generation)
         elif not refutes:
             reason = (
                 "no new heartbeat, directly or through gossip"
@@ -288,7 +293,7 @@ class FailureDetector:
             )
             if before == Liveness.DOWN:
                 reason = "no other node still reports it as down"
-            yield "member_suspected", {**fields, "because": reason}
+            yield MemberSuspected(name, health.generation, because=reason)
 
     # ------------------------------------------------------------ queries
 

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from kvctl_node.membership.pace import Pace, disk_pace
 from kvctl_node.membership.peer_health_check import PeerHealth
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.events import PeerLate, PeerPrompt
 
 REPORT_RATIO: Final = 1.5
 """The factor by which a late peer's figure must change before it is logged again."""
@@ -55,29 +56,33 @@ class PaceLog:
         """Log the recovery of a prompt peer, and return True, if it was last logged as late."""
         if self._logged.pop(peer, None) is None:
             return False
-        self._outbox.record("peer_prompt", peer=peer, **_measurements(health, own_commit_ms))
+        self._outbox.record(PeerPrompt(peer, *_measurements(health), own_commit_ms))
         return True
 
     def on_late(self, peer: str, health: PeerHealth, own_commit_ms: int) -> None:
         """Log a late peer, unless the last event about it still holds."""
-        measured = _measurements(health, own_commit_ms)
-        commits_ms = measured["commit_ms"], own_commit_ms
+        round_trip_ms, commit_ms = _measurements(health)
         report = PaceReport.diagnose(
-            health.pace, measured["round_trip_ms"], commits_ms, self._replica_timeout_ms
+            health.pace, round_trip_ms, (commit_ms, own_commit_ms), self._replica_timeout_ms
         )
         if peer not in self._logged or report.supersedes(self._logged[peer]):
             self._logged[peer] = report
-            cause = {"cause": report.cause} if report.cause else {}
-            self._outbox.record("peer_late", peer=peer, **measured, **cause, pace=health.pace.label)
+            self._outbox.record(
+                PeerLate(
+                    peer=peer,
+                    round_trip_ms=round_trip_ms,
+                    commit_ms=commit_ms,
+                    own_commit_ms=own_commit_ms,
+                    cause=report.cause,
+                    pace=health.pace.label,
+                )
+            )
 
     def forget(self, peer: str) -> None:
         """Discard the last event about a peer whose measurements have been discarded."""
         self._logged.pop(peer, None)
 
 
-def _measurements(health: PeerHealth, own_commit_ms: int) -> dict[str, int]:
-    return {
-        "round_trip_ms": health.round_trip_ms or 0,
-        "commit_ms": round(health.commit_s * 1000),
-        "own_commit_ms": own_commit_ms,
-    }
+def _measurements(health: PeerHealth) -> tuple[int, int]:
+    """Return the round trip to a peer and the duration of its commits, in milliseconds."""
+    return health.round_trip_ms or 0, round(health.commit_s * 1000)

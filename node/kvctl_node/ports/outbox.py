@@ -8,27 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import count
-from typing import Any, Final
+from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from kvctl_node.protocol.client_messages import ReplyMessage
 from kvctl_node.protocol.event_clock import EventClock
+from kvctl_node.protocol.events import NodeEvent, WritesSkipped
 from kvctl_node.protocol.peer_messages import PeerMessage
 
 
 def format_event_keys(keys: Sequence[bytes]) -> list[str]:
     """Return the first `KEYS_NAMED_MAX` keys as text, for use in an event."""
     return [key.decode("utf-8", "replace") for key in keys[:KEYS_NAMED_MAX]]
-
-
-class Event(msgspec.Struct, frozen=True, gc=False):
-    """An event for `kvctl events` and the dashboard, before the runtime adds its metadata."""
-
-    kind: str
-    fields: dict[str, Any]
-    clock: dict[str, int] = {}
-    """The event's vector clock (see `kvctl_node.protocol.event_clock`)."""
 
 
 KEYS_NAMED_MAX: Final = 16
@@ -62,7 +54,7 @@ class Outbox:
         """
         self.to_peers: dict[str, list[PeerMessage]] = {}
         self.to_clients: dict[bytes, list[ReplyMessage]] = {}
-        self.events: list[Event] = []
+        self.events: list[NodeEvent] = []
         self._base_rate_per_s = self._rate_per_s = float(write_events_per_s)
         self._tokens, self._refilled_s = _BURST, 0.0
         self._throttled_until_s = 0.0
@@ -92,9 +84,9 @@ class Outbox:
         if messages:
             self.to_clients.setdefault(client, []).extend(messages)
 
-    def record(self, kind: str, **fields: Any) -> None:
+    def record(self, event: NodeEvent) -> None:
         """Queue an event. The runtime adds the time, node name and sequence number."""
-        self.events.append(Event(kind, fields, self.event_clock.advance()))
+        self.events.append(replace(event, clock=self.event_clock.advance()))
 
     def scale_event_rate(self, nodes: int) -> None:
         """Scale this node's write event rate to the size of the cluster.
@@ -150,9 +142,8 @@ class Outbox:
             self.skip_report_s = now_s + min(interval_s, _SKIP_REPORT_INTERVAL_MAX_S)
 
     def _record_skipped_writes(self) -> None:
-        watched = [prefix.decode() for prefix in self.watched_prefixes]
-        fields = {"watched": watched} if watched else {}
-        self.record("writes_skipped", count=self.skipped_writes, **fields)
+        watched = tuple(prefix.decode() for prefix in self.watched_prefixes)
+        self.record(WritesSkipped(self.skipped_writes, watched))
         self.skipped_writes = 0
 
     def clear(self) -> None:

@@ -6,7 +6,16 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from kvctl_node.protocol.events import EVENT_KINDS
+from kvctl_node.protocol.events import (
+    FaultLifted,
+    FaultSet,
+    HintDropped,
+    HintStored,
+    KeyWritten,
+    NodeEvent,
+    RebuildStarted,
+)
+from kvctl_node.protocol.link_fault import LinkFault
 
 _SINGULAR = {
     "attempts": "attempt",
@@ -34,64 +43,62 @@ _UPDATES = {
     "remove": "coordinated a remove from the set {key}",
 }
 """The description of a `key_written` event for each value of its `update` field."""
-_HOST_FAULTS = {
-    "fault_set": "applied fault {fault} to its {fault_kind}",
-    "fault_lifted": "removed fault {fault} from its {fault_kind}",
-}
-"""The descriptions for clock and disk faults, which have no links or messages."""
+_HOST_FAULT_KINDS = ("clock", "disk")
+"""The kinds of fault that have no links or messages."""
 LISTED_MAX = 6
 """The number of items to show when a long list is abbreviated."""
 
 
-def describe_action(kind: str, fields: Mapping[str, Any]) -> str | None:
+def describe_action(event: NodeEvent, *, with_queue: bool = True) -> str:
     """Return what a node did, such as `marked n3 down`. The caller must escape the result.
 
-    Returns None if the kind is unknown or a field is missing, as in an event from another release.
+    `with_queue` selects whether the description of stored hints says how many are pending.
     """
-    template = EVENT_KINDS.get(kind)
-    if template is None:
-        return None
-    values = {name: format_value(value) for name, value in fields.items()}
-    try:
-        if kind == "hint_dropped":
-            values["reason"] = _HINT_DROP_REASONS.get(values["reason"], values["reason"])
-        elif kind == "hint_stored":
-            template = _hint_stored_template(fields) or template
-        elif kind == "key_written":
-            template = _UPDATES.get(values.get("update", ""), template)
-            if fields.get("how") == "paxos":
-                template += " at revision {revision}"
-                values["revision"] = format_value(fields["dot"][1])
-        elif fields.get("fault_kind") in ("clock", "disk"):
-            template = _HOST_FAULTS[kind] + _describe_host_effect(fields)
-        elif kind == "rebuild_started" and fields["partitions"] == 0:
-            template = "checked for ranges to rebuild ({reason}) and found none"
-        if kind == "fault_set" and "injected_ms" in fields:
-            template += " (hidden until now)"
-        return _COUNTED.sub(lambda match: _pluralize(match, fields), template).format_map(values)
-    except (LookupError, TypeError):
-        return None
+    fields = {"generation": event.generation, **event.details()}
+    if isinstance(event, HintDropped):
+        fields["reason"] = _HINT_DROP_REASONS.get(event.reason, event.reason)
+    template = _COUNTED.sub(lambda match: _pluralize(match, fields), _template(event, with_queue))
+    return template.format_map({name: format_value(value) for name, value in fields.items()})
 
 
-def _hint_stored_template(fields: Mapping[str, Any]) -> str:
-    """Return a template that tells hints from writes, or "" if each write got its own hint."""
-    if "writes" not in fields:  # In such a logged event, `count` is the number of writes.
-        if fields["count"] > fields["queued"]:
-            return "stored {count} writes for {target} as hints ({queued} pending)"
-    elif not fields["count"]:
-        return "added {writes} writes to existing hints for {target} ({queued} pending)"
-    elif fields["writes"] > fields["count"]:
-        return "stored {count} hints for {target}, covering {writes} writes ({queued} pending)"
-    return ""
+def _template(event: NodeEvent, with_queue: bool) -> str:
+    match event:
+        case KeyWritten():
+            revision = f" at revision {event.dot[1]}" if event.how == "paxos" else ""
+            return _UPDATES.get(event.update, event.template) + revision
+        case HintStored():
+            return _hint_stored_template(event) + (" ({queued} pending)" if with_queue else "")
+        case RebuildStarted(partitions=0):
+            return "checked for ranges to rebuild ({reason}) and found none"
+        case FaultSet(fault=fault):
+            note = " (hidden until now)" if fault.injected_ms else ""
+            if fault.kind not in _HOST_FAULT_KINDS:
+                return event.template + note
+            return "applied fault {fault} to its {fault_kind}" + _describe_host_effect(fault) + note
+        case FaultLifted() if event.fault_kind in _HOST_FAULT_KINDS:
+            return "removed fault {fault} from its {fault_kind}"
+    return event.template
 
 
-def _describe_host_effect(fields: Mapping[str, Any]) -> str:
+def _hint_stored_template(event: HintStored) -> str:
+    """Return a template that tells hints from writes, unless each write got its own hint."""
+    if event.writes is None:
+        if event.count > event.queued:
+            return "stored {count} writes for {target} as hints"
+    elif not event.count:
+        return "added {writes} writes to existing hints for {target}"
+    elif event.writes > event.count:
+        return "stored {count} hints for {target}, covering {writes} writes"
+    return "stored {count} hints for {target}"
+
+
+def _describe_host_effect(fault: LinkFault) -> str:
     """Return a clause such as `: full`, or "" if the event does not record the fault's effect."""
-    if fields.get("disk_full"):
+    if fault.disk_full:
         return ": full"
-    if delay_ms := fields.get("disk_delay_ms"):
-        return f": {abs(delay_ms)}ms per commit"
-    if skew_ms := fields.get("skew_ms"):
+    if fault.disk_delay_ms:
+        return f": {abs(fault.disk_delay_ms)}ms per commit"
+    if skew_ms := fault.skew_ms:
         return f": {abs(skew_ms) / 1000:.13g}s {'ahead' if skew_ms > 0 else 'behind'}"
     return ""
 
@@ -104,7 +111,7 @@ def _pluralize(match: re.Match[str], fields: Mapping[str, Any]) -> str:
 
 def format_value(value: Any) -> str:
     """Format a field's value for use in a sentence, abbreviating long lists."""
-    if not isinstance(value, list):
+    if not isinstance(value, list | tuple):
         return str(value)
     rest = len(value) - LISTED_MAX
     named = ", ".join(map(format_value, value[:LISTED_MAX] if rest > 1 else value))

@@ -36,7 +36,6 @@ The same document is the argument of the `fault_set` admin command and is stored
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
 import msgspec
 
@@ -261,31 +260,6 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     def revealed(self) -> LinkFault:
         """Return the fault as if it had never been hidden."""
         return msgspec.structs.replace(self, hidden=msgspec.UNSET, injected_ms=msgspec.UNSET)
-
-
-def fault_set_fields(fault: LinkFault) -> dict[str, Any]:
-    """Return the fields of the `fault_set` event that reports a fault.
-
-    A hidden fault is reported only when it is revealed, so its event also says when it began.
-    """
-    fields = {
-        "fault": fault.id,
-        "fault_kind": fault.kind,
-        "links": [f"{sender}>{receiver}" for sender, receiver in fault.links],
-        "expires_ms": fault.expires_ms,
-        "drop": fault.drop,
-        "loss": fault.loss,
-        "delay_ms": fault.delay_ms,
-        "jitter_ms": fault.jitter_ms,
-        "duplicate": fault.duplicate,
-        "messages": fault.messages,
-        "first": fault.first,
-        "reset": bool(fault.reset),
-        "skew_ms": fault.skew_ms or 0,
-        "disk_delay_ms": fault.disk_delay_ms or 0,
-        "disk_full": bool(fault.disk_full),
-    }
-    return {**fields, "injected_ms": fault.injected_ms} if fault.injected_ms else fields
 
 
 def check_host_limits(skew_ms: int, disk_delay_ms: int) -> None:

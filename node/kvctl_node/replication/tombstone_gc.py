@@ -53,6 +53,7 @@ from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, Position, Record, StoredEntry
 from kvctl_node.ports.outbox import Outbox, format_event_keys
+from kvctl_node.protocol.events import TombstoneReaped
 from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder, ReapQuestion
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
@@ -348,7 +349,7 @@ class TombstoneGC:
                 for tombstone, was_dropped in zip(tombstones, dropped, strict=True)
                 if was_dropped
             ]
-            self._outbox.record("tombstone_reaped", count=len(keys), keys=format_event_keys(keys))
+            self._outbox.record(TombstoneReaped(count=len(keys), keys=format_event_keys(keys)))
             self._marks.advance_reap_watermark(through_ms)
         return dropped
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvctl.paths import ClusterDirectory
-from kvctl_node.protocol.events import NodeEvent
 from tests.cli.cli_run import Command
+from tests.support.events import typed_event
 
 
 @pytest.mark.ci
@@ -15,7 +15,7 @@ def test_a_diagram_shows_the_selected_events_and_cannot_follow(
     shop: ClusterDirectory, kvctl: Command, diagram: str
 ) -> None:
     for at_ms, node, key in ((10, "n1", "older"), (20, "n2", "newer")):
-        event = NodeEvent(at_ms, node, 1, 1, "sibling_created", {"key": key}, {node: 1})
+        event = typed_event(at_ms, node, 1, 1, "sibling_created", {"key": key}, {node: 1})
         shop.node(node).mkdir(parents=True)
         (shop.node(node) / "events.jsonl").write_bytes(event.to_line() + b"\n")
     outcome = kvctl("events", "--tail", "1", "-o", diagram)

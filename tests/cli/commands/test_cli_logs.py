@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import json
 import time
 import warnings
 from pathlib import Path
@@ -19,11 +18,11 @@ from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
+from tests.support.events import typed_event
 
 
 def event_line(at: int, node: str, kind: str, **fields: object) -> bytes:
-    document = {**fields, "at": at, "node": node, "generation": 1, "seq": at, "kind": kind}
-    return json.dumps(document).encode() + b"\n"
+    return typed_event(at, node, 1, at, kind, fields).to_line() + b"\n"
 
 
 @pytest.fixture

@@ -14,12 +14,13 @@ from msgspec.structs import replace
 
 from kvctl.cli.watch import cursor
 from kvctl.cli.watch.feed import RESTART_HINT, ChangeFeed, parse_position
+from kvctl.engine.event_parsing import read_event
 from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.membership.rebuild_reason import RebuildReason
-from kvctl_node.protocol.events import read_event
+from tests.support.events import blank_fields
 
 
 class EventLogCluster:
@@ -54,6 +55,7 @@ class EventLogCluster:
         with path.open("a") as file:
             for number in numbers:
                 event = {"at": number, "node": node, "generation": 1, "seq": number, "kind": "x"}
+                event |= blank_fields(str(fields.get("kind")))
                 file.write(json.dumps({**event, "clock": {node: number}, **fields}) + "\n")
 
 

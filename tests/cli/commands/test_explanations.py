@@ -36,9 +36,9 @@ from kvctl.schemas.cluster import (
 )
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import GOSSIP, ComparisonRow
-from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.cli.commands.test_cli_lifecycle import cluster_status
+from tests.support.events import typed_event
 from tests.support.node_statuses import node_status
 
 
@@ -104,13 +104,13 @@ def test_a_member_that_is_suspect_again_is_not_said_to_be_down() -> None:
     cluster.node("n1").mkdir(parents=True)
     kinds = ("member_suspected", "member_down", "member_suspected")
     events = [
-        NodeEvent(number * 1000, "n1", 1, number, kind, {"member": "n3"})
+        typed_event(number * 1000, "n1", 1, number, kind, {"member": "n3", "because": "silence"})
         for number, kind in enumerate(kinds, 1)
     ]
     lines = b"".join(event.to_line() + b"\n" for event in events)
     (cluster.node("n1") / "events.jsonl").write_bytes(lines)
     since = describe_suspicion_times(["n3"], ["n1"], read_suspicion_events(cluster, ["n1"]))
-    assert since == f"suspected since {format_local_time(1000)}"
+    assert since == f"suspected since {format_local_time(1000)} (silence)"
 
 
 def test_suspicion_is_described_with_its_start_time_and_reason() -> None:
@@ -123,7 +123,7 @@ def test_suspicion_is_described_with_its_start_time_and_reason() -> None:
         ("member_down", 4_500, {"observers": ["n1", "n2"]}),
     ]
     events = [
-        NodeEvent(at_ms, "n1", 1, number, kind, {"member": "n3", **fields})
+        typed_event(at_ms, "n1", 1, number, kind, {"member": "n3", **fields})
         for number, (kind, at_ms, fields) in enumerate(timeline, 1)
     ]
     lines = b"".join(event.to_line() + b"\n" for event in events)

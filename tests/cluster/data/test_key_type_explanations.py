@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.analysis.event_format import describe_events
 from kvctl.api import Cluster
-from kvctl_node.protocol.events import read_event
+from kvctl.engine.event_parsing import read_event
 from tests.cli.cli_run import Command
 
 

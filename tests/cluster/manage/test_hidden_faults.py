@@ -135,4 +135,6 @@ def test_removing_the_only_affected_node_reveals_the_fault() -> None:
         cluster.disk("n2", delay="1ms", hidden=True)
         cluster.link("n2<>n3", delay="1ms", hidden=True)
         cluster.remove_node("n2")
-        assert [action.events[0].fields["fault_kind"] for action in injections(cluster)] == ["disk"]
+        assert [action.events[0].details()["fault_kind"] for action in injections(cluster)] == [
+            "disk"
+        ]

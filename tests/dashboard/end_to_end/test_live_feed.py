@@ -30,8 +30,10 @@ from kvctl.dashboard.feeds.live import LiveFeed, ProcessInfo
 from kvctl.dashboard.feeds.polling_rate import PollSchedule
 from kvctl.dashboard.feeds.process_lookup import ProcessLookup
 from kvctl.dashboard.model.range_map import RangeRole, range_roles
+from kvctl.engine.event_parsing import read_event
 from kvctl_node import VERSION
-from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 from tests.support.waiting import DEADLINE_S, until
 
 
@@ -347,5 +349,5 @@ EVENT_PREFIX = b'{"at":5,"node":"n1","generation":2,"seq":7,"kind":"k"'
 def test_read_event_separates_fields_from_the_clock_and_ignores_invalid_lines(
     line: bytes, fields: dict[str, str] | None, clock: dict[str, int] | None
 ) -> None:
-    expected = None if fields is None else NodeEvent(5, "n1", 2, 7, "k", fields, clock or {})
+    expected = None if fields is None else typed_event(5, "n1", 2, 7, "k", fields, clock or {})
     assert read_event(line) == expected

@@ -13,8 +13,8 @@ from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
-from kvctl_node.protocol.events import NodeEvent
 from tests.cli.stopped_cluster import make_cluster
+from tests.support.events import typed_event
 
 AT = "2026-12-24T16:46:10.181Z"
 
@@ -46,7 +46,7 @@ def test_write_events_are_followed_and_are_reread_for_a_new_key(tmp_path: Path) 
 
     def log(key: str, count: int) -> None:
         fields = {"key": key, "op": "put", "dot": ["n1", count], "version": [["n1", count]]}
-        event = NodeEvent(1, "n1", 1, count, "key_written", fields | {"acked": [], "hinted": {}})
+        event = typed_event(1, "n1", 1, count, "key_written", fields | {"acked": [], "hinted": {}})
         with path.open("ab") as file:
             file.write(event.to_line() + b"\n")
 
@@ -83,7 +83,7 @@ def test_only_a_newer_event_with_an_earlier_number_is_a_reset(directory: Cluster
 
     def is_reset(at_ms: int, generation: int, seq: int) -> bool:
         path.unlink(missing_ok=True)
-        path.write_bytes(NodeEvent(at_ms, "n1", generation, seq, "fault_set").to_line() + b"\n")
+        path.write_bytes(typed_event(at_ms, "n1", generation, seq, "fault_set").to_line() + b"\n")
         assert len(reader.read({})) == 1
         return reader.was_reset
 

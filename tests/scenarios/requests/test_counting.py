@@ -84,10 +84,10 @@ def test_failures_are_logged_once_per_second_including_the_last():
     events = failure_events(cluster)
     assert len(events) == 4
     assert events[0].at_ms == failed_ms[0]
-    for fields in (event.fields for event in events):
+    for fields in (event.details() for event in events):
         covered = sum(fields["first_ms"] <= at_ms <= fields["last_ms"] for at_ms in failed_ms)
         assert (fields["causes"], fields["message"]) == ({"no quorum": covered}, message)
-    assert sum(event.fields["rejected"] for event in events) == 25
+    assert sum(event.details()["rejected"] for event in events) == 25
     assert counts(cluster) == {"n1 get": (0, 25, 0)}
 
 
@@ -96,5 +96,5 @@ def test_a_write_that_times_out_has_an_unknown_outcome():
     cluster.isolate(["n1"])
     cluster.put("n1", "k", "v", timeout_s=0.1)
     [event] = failure_events(cluster)
-    assert (event.fields["unknown"], event.fields["cause"]) == (1, "replica timeout")
+    assert (event.details()["unknown"], event.details()["cause"]) == (1, "replica timeout")
     assert counts(cluster) == {"n1 put": (0, 0, 1)}

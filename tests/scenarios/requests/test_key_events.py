@@ -11,11 +11,12 @@ from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.events import NodeEvent
 from tests.scenarios.requests.test_sloppy_quorum import key_owned_by
 from tests.scenarios.responses import failure_kind
+from tests.support.events import typed_event
 
 
 def key_events(cluster: SimulatedCluster, key: str) -> list[NodeEvent]:
     """Return the events that mention the key."""
-    events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in cluster.events]
+    events = [typed_event(0, node, 1, 1, kind, fields) for node, kind, fields in cluster.events]
     return [event for event in events if mentions_key(event, key)]
 
 

@@ -132,7 +132,9 @@ class _SimulatedLookups(Lookups):
         cluster, conflicts = self._cluster, []
         events = [event for event in cluster.node_events if event.kind == "key_written"]
         for result in results:
-            writes = [parse_write(event) for event in events if event.fields["key"] == result.text]
+            writes = [
+                parse_write(event) for event in events if event.details()["key"] == result.text
+            ]
             conflicts.append(to_key_conflict(result, writes, cluster.config.cluster_id))
         return conflicts
 

@@ -92,7 +92,7 @@ def test_as_many_hints_are_delivered_as_were_stored_although_keys_are_overwritte
     totals: Counter[tuple[str, str]] = Counter()
     for event in cluster.node_events:
         for field in ("count", "writes"):
-            totals[event.kind, field] += event.fields.get(field, 0)
+            totals[event.kind, field] += event.details().get(field, 0)
     assert totals["hint_stored", "count"] == totals["hint_delivered", "count"] == queue.pending == 2
     assert totals["hint_stored", "writes"] == 5
 

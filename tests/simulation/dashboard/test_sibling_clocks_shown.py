@@ -10,6 +10,7 @@ import random
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import KeyConflict
 from kvctl.analysis.keys.key_conflict import to_key_conflict
@@ -28,6 +29,7 @@ from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_context
 from kvctl_node.protocol.client_messages import GetDone, PutKind
 from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 from tests.support.observed_cluster import ObservedCluster
 
 pytestmark = pytest.mark.slow
@@ -169,9 +171,7 @@ def test_only_the_logged_siblings_get_a_clock_and_events_of_0_7_0_are_enough() -
     cluster.put("n1", KEY, "first")
     cluster.put("n1", KEY, "second")
     cluster.put("n2", KEY, "blind", kind=PutKind.BLIND)
-    events = key_events(cluster)[:2]
-    for event in events:
-        del event.fields["actors"]
+    events = [replace(event, actors={}) for event in key_events(cluster)[:2]]
     conflict = shown(cluster, cluster.get("n1", KEY).content, events)
     assert [entry.bar for entry in sibling_clock(conflict, 0, 9)] == [SEEN + OWN, UNSEEN]
     assert (sibling_clock(conflict, 1, 9), common_ancestor(conflict)) == ([], None)
@@ -194,6 +194,6 @@ def test_retry_of_a_stored_put_claims_nothing_about_what_the_put_had_seen() -> N
 def test_write_after_a_reaped_delete_is_not_its_sibling() -> None:
     cluster = ObservedCluster(3)
     cluster.put("n1", KEY, None)
-    cluster.node_events.append(NodeEvent(0, "n1", 1, 1, "tombstone_reaped", {"keys": [KEY]}))
+    cluster.node_events.append(typed_event(0, "n1", 1, 1, "tombstone_reaped", {"keys": [KEY]}))
     cluster.put("n2", KEY, "new", kind=PutKind.BLIND)
     assert [effect.siblings for effect in trace_history(cluster.node_events)] == [(), ()]

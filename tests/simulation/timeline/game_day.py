@@ -21,9 +21,9 @@ from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.processes.client_load import ClientLoad
-from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.client_messages import Failed
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
+from tests.support.events import typed_event
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     cluster_observation,
     no_response,
@@ -115,9 +115,9 @@ class GameDay(SimulatedCluster):
                 self._observe()
                 yield second
 
-    def on_event(self, name: str, event: Event) -> None:
+    def on_event(self, name: str, event: NodeEvent) -> None:
         if event.kind not in KEY_EVENTS:
-            self._log(name, event.kind, event.fields)
+            self._log(name, event.kind, event.details())
         if event.kind == "node_started":
             for fault in self._active:
                 self._log_fault(fault, "fault_set", [name])
@@ -126,7 +126,7 @@ class GameDay(SimulatedCluster):
         generation = 0 if name == OPERATOR else self.node(name).identity.generation
         self._counts[name, generation] += 1
         seq = self._counts[name, generation]
-        self.logged.append(NodeEvent(self.wall_ms, name, generation, seq, kind, fields))
+        self.logged.append(typed_event(self.wall_ms, name, generation, seq, kind, fields))
         self._unseen.append(self.logged[-1])
 
     def _log_fault(self, fault: Fault, kind: str, names: list[str]) -> None:

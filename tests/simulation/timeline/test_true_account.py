@@ -37,7 +37,7 @@ def to_ms(duration: str) -> float:
 
 
 def failures(day: GameDay) -> dict[str, Failures]:
-    reports = [event.fields for event in day.logged if event.kind == "requests_failed"]
+    reports = [event.details() for event in day.logged if event.kind == "requests_failed"]
     return {
         "request": [(at_ms - 1000, at_ms, count) for at_ms, count in day.failed_requests],
         "attempt": [(item["first_ms"], item["last_ms"], item["count"]) for item in reports],
@@ -92,7 +92,7 @@ def check_row(day: GameDay, row: TimelineRow) -> None:
     times_ms = [event.at_ms for event in row.events]
     first_ms, last_ms = min(times_ms), max(times_ms)
     about = ("member", "peer", "target")
-    nodes = {event.fields.get(name) for event in row.events for name in about}
+    nodes = {event.details().get(name) for event in row.events for name in about}
     nodes |= {event.node for event in row.events}
     for at_ms, affected in day.actions:
         is_folded = first_ms < at_ms < last_ms and nodes & affected
@@ -105,7 +105,7 @@ def check_row(day: GameDay, row: TimelineRow) -> None:
         claimed = product(down[1].split(","), down[2].split(","))
         assert {pair for pair in claimed if len(set(pair)) == 2} == reports, row.text
     if hints := re.search(r"(?:stored|delivered|caught up on) ([\d,]+) hints?", row.text):
-        assert int(hints[1].replace(",", "")) == sum(item.fields["count"] for item in row.events)
+        assert int(hints[1].replace(",", "")) == sum(item.details()["count"] for item in row.events)
 
 
 def check_rows(day: GameDay, second: int, rows: Sequence[TimelineEntry]) -> None:

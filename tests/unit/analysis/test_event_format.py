@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from string import Formatter
 
 import pytest
 
 from kvctl.analysis.event_format import GROUP_GAP_MAX_MS, describe_events, group_events
-from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
+from kvctl.engine.event_parsing import UnknownEvent
+from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
-from tests.unit.node.protocol.test_event_kinds import recorded_events
 
 TWELVE_NODES = [f"n{number}" for number in range(1, 13)]
 
 
 def make_event(node: str, kind: str, at_s: float = 0.0, **fields: object) -> NodeEvent:
-    return NodeEvent(BEGAN_MS + round(at_s * 1000), node, 1, 1, kind, fields)
+    return typed_event(BEGAN_MS + round(at_s * 1000), node, 1, 1, kind, fields)
 
 
 def outage_events(*killed: str, at_s: float = 0.0) -> Iterator[NodeEvent]:
@@ -58,19 +58,10 @@ def test_stored_hints_are_told_apart_from_the_writes_that_share_them(counts, exp
     assert describe_events(events) == f"n1 {expected}"
 
 
-@pytest.mark.ci
-def test_event_templates_use_only_fields_that_nodes_emit() -> None:
-    fields = recorded_events()
-    for kind, template in EVENT_KINDS.items():
-        used = {name for _, name, _, _ in Formatter().parse(template) if name} - {"generation"}
-        assert used <= fields[kind] or "*" in fields[kind], kind
-
-
 def test_unrecognized_event_falls_back_to_kind_and_fields() -> None:
     assert describe_events([make_event("n1", "disk_sang", song="la")]) == "n1: disk_sang  song=la"
-    assert (
-        describe_events([make_event("n1", "member_down", name="n2")]) == "n1: member_down  name=n2"
-    )
+    misfit = UnknownEvent("member_down", {"name": "n2"}, node="n1")
+    assert describe_events([misfit]) == "n1: member_down  name=n2"
 
 
 def test_control_characters_are_escaped() -> None:

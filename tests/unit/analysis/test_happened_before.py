@@ -22,6 +22,7 @@ from kvctl.analysis.happened_before import (
     sort_causally,
 )
 from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 
 GENERATION_STRIDE = 1 << 20
@@ -29,7 +30,7 @@ GENERATION_STRIDE = 1 << 20
 
 def make_event(node: str, seq: int, generation: int = 1, **others: int) -> NodeEvent:
     own = (generation - 1) * GENERATION_STRIDE + seq
-    return NodeEvent(BEGAN_MS, node, generation, seq, "kind", {}, {**others, node: own})
+    return typed_event(BEGAN_MS, node, generation, seq, "kind", {}, {**others, node: own})
 
 
 @st.composite
@@ -43,7 +44,9 @@ def runs(draw: st.DrawFn) -> list[NodeEvent]:
             for name, count in clocks[other].items():
                 clocks[node][name] = max(clocks[node].get(name, 0), count)
         clocks[node][node] = clocks[node].get(node, 0) + 1
-        events.append(NodeEvent(BEGAN_MS, node, 1, clocks[node][node], "k", {}, dict(clocks[node])))
+        events.append(
+            typed_event(BEGAN_MS, node, 1, clocks[node][node], "k", {}, dict(clocks[node]))
+        )
     return events
 
 
@@ -69,7 +72,7 @@ def test_causes_are_the_events_that_a_node_newly_learned_of(
 
 
 def test_events_without_a_clock_are_neither_causes_nor_effects() -> None:
-    unclocked = NodeEvent(BEGAN_MS, "n2", 1, 1, "kind", {}, {})
+    unclocked = typed_event(BEGAN_MS, "n2", 1, 1, "kind", {}, {})
     assert find_causes([unclocked, make_event("n1", 1, n2=1)]) == {("n1", 1, 1): []}
 
 

@@ -15,6 +15,7 @@ from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
+from kvctl.engine.event_parsing import read_event
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.operator_events import OPERATOR, healed_event
@@ -23,7 +24,6 @@ from kvctl.processes.discovery import NodeProcess, ProcessIdentity
 from kvctl.processes.log_tail import read_lines
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EVENT_FILE
-from kvctl_node.protocol.events import read_event
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.storage.disk.directory_lock import LOCK_FILE
 from tests.cli.stopped_cluster import make_cluster
@@ -37,7 +37,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirecto
 
 def logged(directory: ClusterDirectory) -> list[tuple[str, str, dict]]:
     events = map(read_event, read_lines(directory.operator_log_path))
-    return [(event.node, event.kind, dict(event.fields)) for event in events]
+    return [(event.node, event.kind, dict(event.details())) for event in events]
 
 
 def mark_as_once_started(directory: ClusterDirectory, name: str) -> None:
@@ -81,7 +81,7 @@ def test_a_heal_is_logged_for_the_stopped_nodes_that_have_run(
 def test_a_fault_has_expired_from_its_deadline_on(expires_ms: int | None, by: str) -> None:
     fault = LinkFault(id="f1", kind="link", links=(("n1", "n2"),), expires_ms=expires_ms)
     event = healed_event("n1", fault, at_ms=500, seq=3)
-    assert (event.generation, event.seq, event.fields["by"]) == (0, 3, by)
+    assert (event.generation, event.seq, event.details()["by"]) == (0, 3, by)
 
 
 def test_a_heal_returns_the_faults_of_both_running_and_stopped_nodes(

@@ -16,8 +16,8 @@ from kvctl.analysis.cluster_view.observation import (
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.processes.client_load import ClientLoad
-from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.request_counts import RequestCounts
+from tests.support.events import typed_event
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     cluster_observation,
@@ -99,7 +99,7 @@ class ScriptedLoad:
 
     def event(self, node: str, kind: str, **fields: object) -> Self:
         self.observations.append(
-            NodeEvent(self.now_ms, node, 1, len(self.observations), kind, fields)
+            typed_event(self.now_ms, node, 1, len(self.observations), kind, fields)
         )
         return self
 
@@ -113,7 +113,7 @@ class ScriptedLoad:
         """Log an operator's action, such as `killed`."""
         for name in names:
             seq, kind = len(self.observations), f"operator_{action}"
-            event = NodeEvent(self.now_ms, "(operator)", 0, seq, kind, {"member": name})
+            event = typed_event(self.now_ms, "(operator)", 0, seq, kind, {"member": name})
             self.observations.append(event)
         return self
 

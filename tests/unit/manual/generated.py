@@ -403,7 +403,10 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "events": lambda: _name_table(
         "Kind",
         "Message",
-        ((kind, re.sub(r"{(\w+)}", r"`\1`", value)) for kind, value in EVENT_KINDS.items()),
+        (
+            (kind, re.sub(r"{(\w+)}", r"`\1`", value.template))
+            for kind, value in EVENT_KINDS.items()
+        ),
     ),
     "metrics": metrics,
     "redis": redis,

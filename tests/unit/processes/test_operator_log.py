@@ -8,10 +8,11 @@ from unittest import mock
 
 import pytest
 
+from kvctl.engine.event_parsing import read_event
 from kvctl.engine.operator_events import OperatorAction, healed_event
 from kvctl.processes import discovery, operator_log, supervisor
 from kvctl.processes.log_tail import read_lines
-from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 
 

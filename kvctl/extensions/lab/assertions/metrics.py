@@ -27,6 +27,7 @@ from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.causality.expiry import hide_expired
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate
+from kvctl_node.protocol.events import HintDelivered, NodeStarted
 
 
 class AssertionMetric(NamedTuple):
@@ -182,12 +183,12 @@ def _late_hints(cluster: TracedCluster, name: str, _: str) -> MetricValue:
     """Count the hinted writes that predate a node's disk wipe but were delivered after it."""
     disk, wiped_ms, late = None, 0, 0
     for event in cluster.node_events:
-        if event.kind == "node_started" and event.node == name:
-            if disk not in (None, event.fields["storage_uuid"]):
+        if isinstance(event, NodeStarted) and event.node == name:
+            if disk not in (None, event.storage_uuid):
                 wiped_ms = event.at_ms
-            disk = event.fields["storage_uuid"]
-        elif event.kind == "hint_delivered" and event.fields["target"] == name:
-            keys = event.fields["keys"]
+            disk = event.storage_uuid
+        elif isinstance(event, HintDelivered) and event.target == name:
+            keys = event.keys or ()
             late += sum(_last_written_ms(cluster, key) < wiped_ms for key in keys)
     if not late:
         reason = (

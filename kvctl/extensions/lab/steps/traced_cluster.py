@@ -33,7 +33,6 @@ from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_object, encode_context, is_deleted
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.ports import Position, Record
-from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import PlanAnswer
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -205,18 +204,16 @@ class TracedCluster(SimulatedCluster):
                 self.log.on_request(client, via, request, self.wall_ms)
         super().send(via, *requests)
 
-    def on_event(self, name: str, event: Event) -> None:
+    def on_event(self, name: str, event: NodeEvent) -> None:
         super().on_event(name, event)
         generation = self.node(name).identity.generation
         self._event_counts[name, generation] += 1
-        node_event = NodeEvent(
+        node_event = replace(
+            event,
             at_ms=self.host_time(self.hosts[name]).wall_ms,
             node=name,
             generation=generation,
             seq=self._event_counts[name, generation],
-            kind=event.kind,
-            fields=event.fields,
-            clock=event.clock,
         )
         self.node_events.append(node_event)
         if event.kind not in REDUNDANT_EVENTS:

@@ -21,7 +21,7 @@ from kvctl.extensions.lab.steps.admin_client import LabAdminClient, read_copies
 from kvctl.extensions.lab.steps.session import Run
 from kvctl_node.causality.expiry import hide_expired
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import KeyWritten, NodeEvent
 
 
 class LabLookups(Lookups):
@@ -37,10 +37,10 @@ class LabLookups(Lookups):
         by_key: dict[str, KeyConflict] = {}
         cluster = self._run.cluster
         cluster_id = cluster.config.cluster_id
-        events: defaultdict[str, list[NodeEvent]] = defaultdict(list)
+        events: defaultdict[str, list[KeyWritten]] = defaultdict(list)
         for event in cluster.node_events:
-            if event.kind == "key_written":
-                events[event.fields["key"]].append(event)
+            if isinstance(event, KeyWritten):
+                events[event.key].append(event)
         for host in cluster.hosts.values():
             for key in sorted(host.storage.conflicted):
                 record = host.storage.committed(cluster.ring.partition_of(key), key)

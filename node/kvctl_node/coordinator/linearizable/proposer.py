@@ -24,7 +24,7 @@ from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.coordinator.linearizable import responses
 from kvctl_node.coordinator.linearizable.key_queues import KeyQueues, lifetime_ms, queue_timeout_ms
 from kvctl_node.coordinator.linearizable.writes import Write, parse_write
-from kvctl_node.coordinator.put_responses import failure_kind_of, storage_backpressure, update_field
+from kvctl_node.coordinator.put_responses import failure_kind_of, storage_backpressure, update_name
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.read_before_write import as_retry
 from kvctl_node.coordinator.recent_operations import RequestSubject
@@ -39,6 +39,7 @@ from kvctl_node.protocol.client_messages import (
     Failed,
     GetDone,
 )
+from kvctl_node.protocol.events import KeyWritten
 from kvctl_node.protocol.peer_messages import ReplicaRefused
 from kvctl_node.protocol.register_messages import (
     KeyAccept,
@@ -445,17 +446,18 @@ class Proposer(RequestCoordinator):
         if not outbox.admit_write_event(self._request.key, self.began.monotonic_s):
             return
         outbox.record(
-            "key_written",
-            key=self._request.key.decode("utf-8", "replace"),
-            op=self.subject().op,
-            how="paxos",
-            **update_field(self._request),
-            dot=(ACTOR, chosen.revision),
-            version=[(ACTOR, chosen.revision)],
-            siblings=1,
-            acked=tuple(self._quorum.acked),
-            hinted={},
-            **({"away": plan.unreachable} if plan.degraded else {}),
+            KeyWritten(
+                key=self._request.key.decode("utf-8", "replace"),
+                op=self.subject().op,
+                how="paxos",
+                update=update_name(self._request),
+                dot=(ACTOR, chosen.revision),
+                version=[(ACTOR, chosen.revision)],
+                siblings=1,
+                acked=tuple(self._quorum.acked),
+                hinted={},
+                away=plan.unreachable if plan.degraded else (),
+            )
         )
 
     # ------------------------------------------------------------ queries

@@ -34,6 +34,7 @@ from kvctl_node.protocol.client_messages import (
     QuorumSet,
     StatusDone,
 )
+from kvctl_node.protocol.events import AutoscaleDecided, QuorumChanged
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.authority import ReplicaAuthority
@@ -105,7 +106,7 @@ class AdminHandlers(msgspec.Struct, frozen=True):
             self.outbox.reply(client, failed)
             return
         self.quorum.set(quorum)
-        self.outbox.record("quorum_changed", **msgspec.structs.asdict(quorum))
+        self.outbox.record(QuorumChanged(**msgspec.structs.asdict(quorum)))
         self.outbox.reply(client, QuorumSet(request.id))
 
     def on_client_admin(self, client: bytes, request: ClientAdmin, now: Instant) -> None:
@@ -115,7 +116,7 @@ class AdminHandlers(msgspec.Struct, frozen=True):
 
     def on_autoscaled(self, note: AutoscaleNote, now: Instant) -> AutoscaleNote:
         """Record a decision of the external autoscaler in the event log."""
-        self.outbox.record("autoscale_decided", **msgspec.structs.asdict(note))
+        self.outbox.record(AutoscaleDecided(**msgspec.structs.asdict(note)))
         return note
 
     def on_hints(self, _: object, now: Instant) -> HintsAnswer:

@@ -34,6 +34,7 @@ from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import ComparisonRow, is_notable
+from kvctl_node.protocol.events import KeysRepaired, MerkleBuilt, MerkleRound
 from kvctl_node.protocol.repair_messages import MerkleKeysReply, MerkleReply, RepairKeysReply
 from kvctl_node.protocol.status import NodeSnapshot, StreamingStatus
 from kvctl_node.replication.anti_entropy.exchange import Exchange
@@ -65,17 +66,6 @@ RETRY_DELAY_S = 1.0
 """The delay before streaming again from a peer that could not supply everything."""
 RESULTS_KEPT_MAX = 256
 """The number of finished exchanges that `repair_status` can still report."""
-_EVENT_FIELDS = (
-    "trigger",
-    "state",
-    "partitions",
-    "leaves_differing",
-    "keys_differing",
-    "keys_repaired",
-    "bytes",
-    "full_copy_bytes",
-)
-"""The fields of a status row that are copied into the `merkle_round` event."""
 
 
 class AntiEntropyScheduler:
@@ -215,10 +205,11 @@ class AntiEntropyScheduler:
         self._next_poll_s = 0.0
         drifted, self._tree.drifted = self._tree.drifted, []
         self._outbox.record(
-            "merkle_built",
-            keys=self._tree.key_count(),
-            damaged=len(self._tree.corrupt),
-            drifted=len(drifted),
+            MerkleBuilt(
+                keys=self._tree.key_count(),
+                damaged=len(self._tree.corrupt),
+                drifted=len(drifted),
+            )
         )
 
     def _start_due_exchanges(self, now: Instant) -> None:
@@ -343,11 +334,21 @@ class AntiEntropyScheduler:
         if len(self._results) > RESULTS_KEPT_MAX:
             del self._results[next(iter(self._results))]
         self._outbox.record(
-            "merkle_round", peer=peer, **{field: getattr(row, field) for field in _EVENT_FIELDS}
+            MerkleRound(
+                peer=peer,
+                trigger=row.trigger,
+                state=row.state,
+                partitions=row.partitions,
+                leaves_differing=row.leaves_differing,
+                keys_differing=row.keys_differing,
+                keys_repaired=row.keys_repaired,
+                bytes=row.bytes,
+                full_copy_bytes=row.full_copy_bytes,
+            )
         )
         if row.keys_repaired:
             keys = format_event_keys(exchange.repaired_keys)
-            self._outbox.record("keys_repaired", peer=peer, count=row.keys_repaired, keys=keys)
+            self._outbox.record(KeysRepaired(peer=peer, count=row.keys_repaired, keys=keys))
 
     # ------------------------------------------------------------ status and commands
 

@@ -49,6 +49,12 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.identity import mark_clock_gc, predates_clock_gc
 from kvctl_node.ports import Instant, Position, Record, StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.events import (
+    ForgottenCopiesDropped,
+    ScreeningFinished,
+    ScreeningStarted,
+    ScrubRecordsKept,
+)
 from kvctl_node.protocol.repair_messages import WitnessQuery, WitnessReply
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.replication.bootstrap.verdicts import (
@@ -145,7 +151,7 @@ class StaleDiskCheck:
         if not (candidates or next_position):
             self._finish()
         else:
-            self._outbox.record("screening_started")
+            self._outbox.record(ScreeningStarted())
             self._roster, self._awaited = WitnessRoster(self._ring), set()
             self._runner.start(self._run())
 
@@ -189,7 +195,7 @@ class StaleDiskCheck:
                 candidates = yield from self._check_candidates(candidates)
             yield self._runner.now.monotonic_s + (REWRITE_POLL_S if cursor == start else 0)
         self._finish()
-        self._outbox.record("screening_finished", dropped=self.dropped)
+        self._outbox.record(ScreeningFinished(dropped=self.dropped))
 
     def _skip_unaffected(self, cursor: Position) -> Position | None:
         """Advance past the partitions in which no witness has ever reaped or pruned anything."""
@@ -295,15 +301,16 @@ class StaleDiskCheck:
             self._replica.drop(candidate.partition, candidate.key)
             dropped.append(candidate)
         if kept:
-            self._outbox.record("scrub_records_kept", count=kept)
+            self._outbox.record(ScrubRecordsKept(count=kept))
         if dropped:
             self._preserve(dropped, reaped_ms)
             self.dropped += len(dropped)
             self._outbox.record(
-                "forgotten_copies_dropped",
-                count=len(dropped),
-                reason="the keys were deleted and their tombstones garbage-collected while this "
-                "disk was out of date",
+                ForgottenCopiesDropped(
+                    count=len(dropped),
+                    reason="the keys were deleted and their tombstones garbage-collected while "
+                    "this disk was out of date",
+                )
             )
 
     def _preserve(self, dropped: Sequence[_Candidate], reaped_ms: Mapping[bytes, int]) -> None:

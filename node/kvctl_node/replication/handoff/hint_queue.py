@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from kvctl_node.ports import Hint, HintedKey, Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import HintQueueRow
+from kvctl_node.protocol.events import HintDelivered, HintEvent, HintStored
 from kvctl_node.replication.coroutine_task import TaskRunner
 from kvctl_node.replication.slow_motion import Throttle
 
@@ -55,7 +56,7 @@ class HintDeliveryQueue:
         """Why the last batch made no progress, as in `HintQueueRow.state`, or "" if it did."""
         self._new_hints = 0
         """The number of hints added since the last event, not counting renewed ones."""
-        self._pending_events: dict[str, list[bytes]] = defaultdict(list)
+        self._pending_events: dict[type[HintEvent], list[bytes]] = defaultdict(list)
         """The keys that have not been logged yet, by event kind."""
 
     def on_stored(self, hint: Hint, key: bytes, *, is_new: bool) -> None:
@@ -64,7 +65,7 @@ class HintDeliveryQueue:
         self.count += 1
         self.bytes += hint.size_bytes
         self.oldest_ms = min(self.oldest_ms or hint.since_ms, hint.since_ms)
-        self._pending_events["hint_stored"].append(key)
+        self._pending_events[HintStored].append(key)
 
     def on_visited(self, hint: Hint) -> None:
         """Note the age of a hint that the current pass has reached."""
@@ -79,7 +80,7 @@ class HintDeliveryQueue:
     def on_delivered(self, key: bytes) -> None:
         """Count a hint that the target has acknowledged."""
         self.delivered += 1
-        self._pending_events["hint_delivered"].append(key)
+        self._pending_events[HintDelivered].append(key)
 
     def on_removed(self, number: int, size_bytes: int) -> None:
         """Subtract a removed hint from the queue's totals."""
@@ -104,10 +105,11 @@ class HintDeliveryQueue:
     def flush_events(self, target: str, outbox: Outbox) -> None:
         """Log the hints that were stored and delivered since the last call."""
         for kind, keys in self._pending_events.items():
-            counts = {"count": len(keys)}
-            if kind == "hint_stored":
-                counts = {"count": self._new_hints, "writes": len(keys)}
-            key_names = format_event_keys(keys)
-            outbox.record(kind, target=target, **counts, queued=self.count, keys=key_names)
+            names = format_event_keys(keys)
+            outbox.record(
+                HintStored(target, self._new_hints, writes=len(keys), queued=self.count, keys=names)
+                if kind is HintStored
+                else HintDelivered(target, len(keys), queued=self.count, keys=names)
+            )
         self._pending_events.clear()
         self._new_hints = 0

@@ -29,6 +29,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, Position, Record
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.events import CopiesBroughtHome
 from kvctl_node.protocol.repair_messages import HomeCopies, HomeHeld
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
@@ -246,7 +247,7 @@ class StrayCleanup:
         self._needs_rescan |= dropped < len(self._in_flight)
         if dropped:
             self._handoff.report()  # Log the deliveries before the cleanup that they caused.
-            self._outbox.record("copies_brought_home", count=dropped)
+            self._outbox.record(CopiesBroughtHome(count=dropped))
 
     def _is_handed_off(self, stray: _Stray) -> bool:
         """Return whether W members of each replica set have the record.

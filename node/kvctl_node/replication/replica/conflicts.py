@@ -25,6 +25,7 @@ from kvctl_node.causality.expiry import conflict_ends_ms, may_expire
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.events import SiblingCreated, SiblingsSettled
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import partition_of
 
@@ -69,9 +70,9 @@ class ConflictTracker:
         self._set_conflicted(key, conflicted=is_conflicted)
         name = key.decode("utf-8", "replace")
         if is_conflicted:
-            self._outbox.record("sibling_created", key=name, siblings=siblings)
+            self._outbox.record(SiblingCreated(key=name, siblings=siblings))
         else:
-            self._outbox.record("siblings_settled", key=name)
+            self._outbox.record(SiblingsSettled(key=name))
 
     def on_scanned(self, entries: Iterable[StoredEntry]) -> None:
         """Add the conflicted keys among scanned records, if the list is still incomplete."""

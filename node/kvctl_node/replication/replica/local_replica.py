@@ -47,6 +47,7 @@ from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ports import Record, RecordReader, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, UpdateOperation
+from kvctl_node.protocol.events import ClockTruncated, CopyLost, RequestsForgotten
 from kvctl_node.protocol.peer_messages import ObjectPut
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.backdating import BackdatingCheck
@@ -435,7 +436,7 @@ class Replica:
         """Log the eviction of idempotency records that some replica may not have seen yet."""
         if evicted:
             self._outbox.record(
-                "requests_forgotten", key=key.decode("utf-8", "replace"), count=len(evicted)
+                RequestsForgotten(key=key.decode("utf-8", "replace"), count=len(evicted))
             )
 
     def store(
@@ -519,10 +520,11 @@ class Replica:
             self.merkle.invalidate(partition)
             self.authority.mark_unverified(key)
             self._outbox.record(
-                "copy_lost",
-                key=key.decode("utf-8", "replace"),
-                reason=error.message,
-                actor_epoch=self.identity.actor_epoch,
+                CopyLost(
+                    key=key.decode("utf-8", "replace"),
+                    reason=error.message,
+                    actor_epoch=self.identity.actor_epoch,
+                )
             )
             return None
 
@@ -587,8 +589,9 @@ class Replica:
         )
         if dropped:
             self._outbox.record(
-                "clock_truncated",
-                key=key.decode("utf-8", "replace"),
-                dropped=[f"{name}:{counter}" for name, counter, _ in dropped],
+                ClockTruncated(
+                    key=key.decode("utf-8", "replace"),
+                    dropped=[f"{name}:{counter}" for name, counter, _ in dropped],
+                )
             )
         return pruned, {actor for actor, _, _ in dropped}

@@ -15,6 +15,7 @@ from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant, Record
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.events import CopyStored
 from kvctl_node.protocol.peer_messages import (
     CORRUPT_RECORDS,
     ObjectPut,
@@ -222,12 +223,8 @@ class ReplicaService:
         self, key: bytes, sender: str, *, stands_for: str = "", was_hint: bool = False
     ) -> None:
         """Log a `copy_stored` event."""
-        fields = (
-            {"stands_for": stands_for} if stands_for else {"was_hint": True} if was_hint else {}
-        )
-        self._outbox.record(
-            "copy_stored", key=key.decode("utf-8", "replace"), peer=sender, **fields
-        )
+        name = key.decode("utf-8", "replace")
+        self._outbox.record(CopyStored(name, sender, stands_for=stands_for, was_hint=was_hint))
 
     def on_replica_get(self, sender: str, message: ReplicaGet, now: Instant) -> None:
         """Respond with the record, or with a short confirmation if the digests match."""

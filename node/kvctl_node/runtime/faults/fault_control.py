@@ -38,13 +38,8 @@ from kvctl_node.protocol.admin_messages import (
     LiftRequest,
     NoArguments,
 )
-from kvctl_node.protocol.link_fault import (
-    FAULTS_MAX,
-    LinkFault,
-    decode_faults,
-    encode_faults,
-    fault_set_fields,
-)
+from kvctl_node.protocol.events import FaultLifted, FaultSet, NodeEvent
+from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
 from kvctl_node.runtime.faults.host_faults import HostFaults
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 from kvctl_node.storage.disk import durable_file
@@ -67,12 +62,12 @@ class FaultControl:
         home: Path,
         *,
         host: HostFaults,
-        record: Callable[..., None],
+        record: Callable[[NodeEvent], None],
         on_link_healed: Callable[[str, Instant], None],
     ) -> None:
         """Create the manager. No fault is active until `load` is called.
 
-        The `record(kind, **fields)` callback emits an event. `on_link_healed` receives each peer
+        The `record` callback emits an event. `on_link_healed` receives each peer
         whose link has had a fault removed, and is no longer cut.
         """
         self._faults = faults
@@ -256,15 +251,13 @@ class FaultControl:
         for old in before.values():
             new = after.get(old.id)
             if old.hidden and not (new and new.hidden):
-                self._record("fault_set", **fault_set_fields(old))
+                self._record(FaultSet(old))
             if new is None:
-                self._record(
-                    "fault_lifted", fault=old.id, fault_kind=old.kind, hits=old.hits, by=by
-                )
+                self._record(FaultLifted(fault=old.id, fault_kind=old.kind, hits=old.hits, by=by))
         reported = {fault.revealed() for fault in before.values()}
         for new in after.values():
             if not new.hidden and new not in reported:
-                self._record("fault_set", **fault_set_fields(new))
+                self._record(FaultSet(new))
 
 
 def _expiry_ms(fault: LinkFault) -> float:

@@ -17,9 +17,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.ports import Instant
-from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.runtime.logs.notable_events import log_notable_events
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
@@ -43,19 +44,17 @@ class EventLog:
         self._file = RotatingFile(directory / EVENT_FILE)
         self.close = self._file.close
 
-    def write(self, events: list[Event], now: Instant) -> None:
+    def write(self, events: list[NodeEvent], now: Instant) -> None:
         """Write and publish the events of one turn in order, and log the notable ones."""
         lines = []
         for event in events:
             self._sequence += 1
-            line = NodeEvent(
+            line = replace(
+                event,
                 at_ms=now.wall_ms,
                 node=self._node,
                 generation=self._generation,
                 seq=self._sequence,
-                kind=event.kind,
-                clock=event.clock,
-                fields=event.fields,
             ).to_line()
             lines.append(line)
             self._publish(event.kind.encode("utf-8"), line)

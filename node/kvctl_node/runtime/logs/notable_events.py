@@ -12,8 +12,16 @@ from collections.abc import Iterable
 from logging import ERROR, INFO, WARNING
 from typing import Final
 
-from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.event_text import describe_action
+from kvctl_node.protocol.events import (
+    ChangeTakenBack,
+    HintDelivered,
+    HintStored,
+    MapForced,
+    MapLearned,
+    MerkleRound,
+    NodeEvent,
+)
 from kvctl_node.runtime.logs.node_log import LOGGER_NAME, REPEAT_KEY
 
 _LEVELS_BY_COMPONENT: Final = {
@@ -78,23 +86,25 @@ NOTABLE_EVENTS: Final = {
 }
 """The logger and the level for each event kind that is always logged."""
 _REQUESTED_REPAIR: Final = (logging.getLogger(f"{LOGGER_NAME}.repair"), INFO)
-_SUBJECT_FIELDS: Final = ("peer", "member", "target", "epoch")
 
 
-def log_notable_events(node: str, events: Iterable[Event]) -> None:
+def log_notable_events(node: str, events: Iterable[NodeEvent]) -> None:
     """Log the events that an operator would look for, and skip the rest."""
     for event in events:
         if event.kind in NOTABLE_EVENTS:
             _log(node, event, *NOTABLE_EVENTS[event.kind])
-        elif event.kind == "merkle_round" and event.fields["trigger"] == "command":
+        elif isinstance(event, MerkleRound) and event.trigger == "command":
             _log(node, event, *_REQUESTED_REPAIR)
 
 
-def _log(node: str, event: Event, logger: logging.Logger, level: int) -> None:
+def _log(node: str, event: NodeEvent, logger: logging.Logger, level: int) -> None:
     """Log one event, with a rate limit per subject so that one peer cannot crowd out another."""
-    fields = event.fields
-    subject = next((fields[name] for name in _SUBJECT_FIELDS if name in fields), None)
+    subject = (
+        event.epoch
+        if isinstance(event, MapLearned | MapForced | ChangeTakenBack)
+        else event.subject
+    )
     # The end of a long hint delivery has its own limit, so that it follows any suppressed lines.
-    repeat_key = (event.kind, subject, fields.get("queued") == 0)
-    action = describe_action(event.kind, fields) or f"recorded {event.kind}: {fields}"
-    logger.log(level, "%s %s", node, action, extra={REPEAT_KEY: repeat_key})
+    is_drained = isinstance(event, HintStored | HintDelivered) and not event.queued
+    repeat_key = (event.kind, subject, is_drained)
+    logger.log(level, "%s %s", node, describe_action(event), extra={REPEAT_KEY: repeat_key})

@@ -21,6 +21,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
+from tests.support.events import typed_event
 from tests.support.placing import first_ring
 
 BEGAN_MS = 1_763_878_400_000
@@ -127,7 +128,7 @@ def event(
     **fields: Any,
 ) -> NodeEvent:
     """Return an event whose trace clock includes the other nodes' counters in `after`."""
-    return NodeEvent(at_ms, node, generation, seq, kind, fields, {**after, node: seq})
+    return typed_event(at_ms, node, generation, seq, kind, fields, {**after, node: seq})
 
 
 def put_observation(key: str, at_ms: int, **hinted: str) -> OperationObservation:

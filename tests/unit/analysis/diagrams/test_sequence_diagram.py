@@ -5,10 +5,11 @@ from __future__ import annotations
 from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
 from kvctl.analysis.happened_before import event_key
 from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 
 
 def event(node: str, seq: int, kind: str, **clock: int) -> NodeEvent:
-    return NodeEvent(0, node, 1, seq, kind, {}, clock)
+    return typed_event(0, node, 1, seq, kind, {}, clock)
 
 
 def test_arrow_points_from_cause_to_effect() -> None:

@@ -16,13 +16,14 @@ from kvctl.analysis.diagrams.space_time import (
 )
 from kvctl.engine.operator_events import OPERATOR
 from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, NAMES
 
 COLORS = ["#111111"] * len(NAMES)
 
 
 def make_event(node: str, kind: str = "member_down", **fields: object) -> NodeEvent:
-    return NodeEvent(BEGAN_MS, node, 1, 1, kind, fields, {node: 1})
+    return typed_event(BEGAN_MS, node, 1, 1, kind, fields, {node: 1})
 
 
 @pytest.mark.parametrize(
@@ -30,8 +31,8 @@ def make_event(node: str, kind: str = "member_down", **fields: object) -> NodeEv
     [
         ([make_event("n3", "node_started")], "│  │  ●  │  │  "),
         ([make_event("n2", member="n5")], "│  ●╌╌┼╌╌┼╌╌◇  "),
-        ([make_event("n5", target="n2")], "│  ◇╌╌┼╌╌┼╌╌●  "),
-        ([make_event("n1", peer="n2")], "●╌╌◇  │  │  │  "),
+        ([make_event("n5", "hint_stored", target="n2")], "│  ◇╌╌┼╌╌┼╌╌●  "),
+        ([make_event("n1", "peer_reachable", peer="n2")], "●╌╌◇  │  │  │  "),
         ([make_event(node, member="n4") for node in ("n1", "n3", "n5")], "●╌╌┼╌╌●╌╌◇╌╌●  "),
         ([make_event("n1", member="n9")], "●  │  │  │  │  "),
         ([make_event("n1", member="n1")], "●  │  │  │  │  "),
@@ -46,7 +47,7 @@ def test_event_is_drawn_in_its_node_column_and_linked_to_its_subject(
 
 
 def test_a_row_can_name_its_subject_and_a_row_of_the_clients_has_no_markers() -> None:
-    events = [make_event("n1", peer="n2"), make_event("n2", peer="n3")]
+    events = [make_event("n1", "peer_reachable", peer="n2"), make_event("n2", peer="n3")]
     about_n2 = TimelineRow(0, "", events, events[0], subject="n2")
     assert diagram_row(about_n2, NAMES, 2) == "●╌◇ │ │ │ "
     assert diagram_row(ClientRow(0, "", ""), NAMES, 2) == "│ │ │ │ │ "
@@ -64,7 +65,7 @@ def test_text_has_one_line_per_event_with_details() -> None:
     lines = timeline_text([make_event("n2", member="n5", observers=["n1"])], NAMES).splitlines()
     assert len(lines) == 2
     assert lines[0].split() == ["time", *NAMES, "event"]
-    assert lines[1].endswith('member_down  member=n5 observers=["n1"]')
+    assert lines[1].endswith('member_down  member=n5 member_generation=0 observers=["n1"]')
 
 
 def test_svg_is_well_formed_escaped_and_self_contained() -> None:
@@ -83,7 +84,7 @@ def test_control_characters_in_keys_are_escaped() -> None:
 
 def test_svg_has_an_arrow_from_a_cause_to_its_effect_across_a_row_of_the_clients() -> None:
     cause = make_event("n1", "put")
-    effect = NodeEvent(BEGAN_MS + 1, "n2", 1, 1, "hint_stored", {}, {"n1": 1, "n2": 1})
+    effect = typed_event(BEGAN_MS + 1, "n2", 1, 1, "hint_stored", {}, {"n1": 1, "n2": 1})
     rows = [
         TimelineRow(BEGAN_MS, "", [cause], cause),
         ClientRow(BEGAN_MS, "", ""),

@@ -13,11 +13,12 @@ from kvctl.analysis.keys.key_history import (
     trace_effects,
 )
 from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 
 
 def write_event(node: str, at_ms: int, dot: int, **overrides: Any) -> NodeEvent:
-    fields = {"op": "put", "acked": ["n1", "n2"], "hinted": {}, **overrides}
-    return NodeEvent(at_ms, node, 1, dot, "key_written", fields | {"dot": [node, dot]})
+    fields = {"op": "put", "acked": ["n1", "n2"], "siblings": 9, **overrides}
+    return typed_event(at_ms, node, 1, dot, "key_written", fields | {"dot": [node, dot]})
 
 
 FIRST = write_event("n1", 900, 1, version=[["n1", 1]])
@@ -85,7 +86,9 @@ def test_writes_missing_from_the_event_log_are_not_invented() -> None:
 
 
 def test_replication_events_are_described() -> None:
-    delivery = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0})
+    delivery = typed_event(
+        1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0}
+    )
     assert describe_replication_event(delivery) == "n4 delivered 1 hint to n1 (0 pending)."
     assert describe_replication_event(FIRST) == ""
 

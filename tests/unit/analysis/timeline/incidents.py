@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvctl.engine.operator_events import OperatorAction
 from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 
 
@@ -19,7 +20,7 @@ class History:
 
     def add(self, node: str, at_s: int, kind: str, **fields: object) -> None:
         seq = len(self.events) + 1
-        self.events.append(NodeEvent(to_ms(at_s), node, 1, seq, kind, fields, {node: seq}))
+        self.events.append(typed_event(to_ms(at_s), node, 1, seq, kind, fields, {node: seq}))
 
     def act(self, action: OperatorAction, at_s: int, *names: str) -> None:
         for name in names:

@@ -11,6 +11,7 @@ from kvctl.analysis.cluster_view.snapshot import ClientRun
 from kvctl.analysis.diagrams.space_time import TimelineEntry, format_row_time
 from kvctl.analysis.happened_before import sort_causally
 from kvctl.analysis.timeline.timeline_rows import timeline_rows
+from kvctl.engine.event_parsing import UnknownEvent
 from kvctl.engine.operator_events import OperatorAction
 from kvctl.processes.client_load import ClientLoad
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
@@ -258,6 +259,7 @@ def test_read_repairs_share_a_row_but_successive_quorum_changes_do_not() -> None
 )
 def test_a_malformed_event_gets_a_printable_row(kind: str) -> None:
     history = History()
-    history.add("n1", 1, kind, links=7, first_ms="soon", member="\x1b[2J")
+    fields = {"links": 7, "first_ms": "soon", "member": "\x1b[2J"}
+    history.events.append(UnknownEvent(kind, fields, at_ms=to_ms(1), node="n1", seq=1))
     [row] = entries(history)
     assert row.text.isprintable()

@@ -16,7 +16,7 @@ from kvctl.dashboard.feeds.polling_rate import (
     PollSchedule,
     next_paint_delay_s,
 )
-from kvctl_node.protocol.events import NodeEvent
+from tests.support.events import typed_event
 
 BEGAN_MS = 1_700_000_000_000
 QUIET_MS = BEGAN_MS + IDLE_AFTER_MS
@@ -57,7 +57,7 @@ def test_repaints_are_scheduled_between_polling_rounds() -> None:
 def test_only_significant_events_end_the_idle_state(
     kind: str, said: dict[str, Any], is_news: bool
 ) -> None:
-    schedule, event = PollSchedule(BEGAN_MS), NodeEvent(BEGAN_MS, "n1", 1, 1, kind, said)
+    schedule, event = PollSchedule(BEGAN_MS), typed_event(BEGAN_MS, "n1", 1, 1, kind, said)
     assert schedule.on_event(event, QUIET_MS) is is_news
     assert schedule.is_idle(QUIET_MS) is not is_news
     assert not schedule.on_event(event, QUIET_MS + 1) or not is_news

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
-from kvctl_node.protocol.events import read_event
+from kvctl.engine.event_parsing import read_event
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,

@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import ProtocolError
-from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.event_clock import (
     ENCODED_BYTES_MAX,
     ENTRIES_MAX,
@@ -17,6 +16,7 @@ from kvctl_node.protocol.event_clock import (
     EventClock,
     decode_event_clock,
 )
+from kvctl_node.protocol.events import NodeEvent
 
 LONGEST_NAME = "n" + "x" * 27
 
@@ -96,7 +96,7 @@ def test_event_clock_includes_entries_received_from_peers() -> None:
     clocks: dict[str, dict[str, int]] = {}
 
     class Told(SimulatedCluster):
-        def on_event(self, name: str, event: Event) -> None:
+        def on_event(self, name: str, event: NodeEvent) -> None:
             clocks[name] = event.clock
 
     cluster = Told(3)

@@ -17,9 +17,10 @@ from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Arrivals, Instant
-from kvctl_node.ports.outbox import Event, Outbox
+from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, QuorumSet
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
+from kvctl_node.protocol.events import NodeEvent, ScreeningStarted
 from kvctl_node.protocol.link_fault import LinkFault, decode_faults
 from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.runtime.curve_keys import CurveKey, create_keys, key_path, load_key
@@ -122,7 +123,7 @@ class EchoNode:
         self.due_s = 1.0
 
     def start(self, now: Instant) -> None:
-        self.outbox.record("started")
+        self.outbox.record(ScreeningStarted())
 
     def turn(self, arrivals: Arrivals, now: Instant) -> Instant:
         self.trace.append("handle")
@@ -183,7 +184,7 @@ class FakeEventLog:
         self.trace = trace
         self.kinds: list[str] = []
 
-    def write(self, events: list[Event], now: Instant) -> None:
+    def write(self, events: list[NodeEvent], now: Instant) -> None:
         self.trace.append("events")
         self.kinds.extend(event.kind for event in events)
 

@@ -13,6 +13,7 @@ from kvctl_node.errors import CorruptRecordError, FailureKind, StorageError
 from kvctl_node.ports import Arrivals, Clock, Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientRequest, Failed, QuorumSet
+from kvctl_node.protocol.events import GainStarted
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 from kvctl_node.runtime import event_loop
@@ -102,12 +103,12 @@ def test_turn_handles_input_commits_logs_events_then_sends(rig: Rig) -> None:
     rig.transport.links = [("n2", True)]
     rig.transport.frames = [FRAME, FRAME]
     rig.transport.requests = [(b"c", [ClientDescribe(1), ClientDescribe(2)])]
-    rig.node.outbox.record("something")
+    rig.node.outbox.record(GainStarted(1))
     assert rig.loop.turn(0)
     assert rig.trace == ["receive", "handle", "commit", "events", "send"]
     assert (rig.node.links, rig.node.frames) == ([("n2", True)], [FRAME, FRAME])
     assert rig.transport.sent == [{b"c": [QuorumSet(1), QuorumSet(2)]}]
-    assert rig.journal.kinds == ["something"]
+    assert rig.journal.kinds == ["gain_started"]
 
 
 def test_outbox_is_not_resent(rig: Rig) -> None:
@@ -132,7 +133,7 @@ def test_send_is_called_only_when_outbox_has_messages(rig: Rig) -> None:
 def test_failed_commit_sends_no_messages_or_events(rig: Rig) -> None:
     rig.storage.fail = True
     rig.transport.requests = [(b"c", [ClientDescribe(1)])]
-    rig.node.outbox.record("something")
+    rig.node.outbox.record(GainStarted(1))
     with pytest.raises(StorageError, match="disk is gone"):
         rig.loop.turn(0)
     assert rig.transport.sent == []

@@ -38,8 +38,8 @@ def test_each_count_names_the_prefixes_that_it_excludes(tmp_path, outbox, refres
         assert [key for key in keys if outbox.admit_write_event(key.encode(), 1.0)] == ["a1", "é1"]
     assert refresh() == ()
     assert not outbox.admit_write_event(b"a1", 1.0)
-    counts = [event.fields for event in outbox.events]
-    assert counts == [{"count": 1}, {"count": 2, "watched": ["a", "é"]}]
+    counts = [event.details() for event in outbox.events]
+    assert counts == [{"count": 1}, {"count": 2, "watched": ("a", "é")}]
 
 
 def test_the_file_of_a_killed_watch_is_deleted(tmp_path, refresh):

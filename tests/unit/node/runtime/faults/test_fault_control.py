@@ -53,7 +53,7 @@ class Rig:
             "n1",
             home,
             host=self.host,
-            record=lambda kind, **fields: self.events.append((kind, fields)),
+            record=lambda event: self.events.append((event.kind, event.details())),
             on_link_healed=lambda peer, _: self.healed.append(peer),
         )
         self.control.load()
