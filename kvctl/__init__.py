@@ -65,6 +65,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.engine.reports import NodeStatus as NodeStatus
     from kvctl.engine.reports import UpReport as UpReport
     from kvctl.engine.up_options import UpOptions as UpOptions
+    from kvctl.errors import BatchError as BatchError
     from kvctl.errors import ClusterNotFoundError as ClusterNotFoundError
     from kvctl.errors import ClusterUnreachableError as ClusterUnreachableError
     from kvctl.errors import ConflictError as ConflictError
@@ -197,6 +198,7 @@ _EXPORTS = {
     ),
     "kvctl.engine.up_options": ("UpOptions",),
     "kvctl.errors": (
+        "BatchError",
         "ClusterNotFoundError",
         "ClusterUnreachableError",
         "ConflictError",

@@ -155,6 +155,17 @@ class ConflictError(KvctlError):
     exit_code = ExitCode.CONFLICT
 
 
+class BatchError(KvctlError):
+    """Requests in a batch failed, and the program did not see all of those failures.
+
+    The batch's other requests succeeded. `__cause__` is the error of one failed request. The others
+    may have failed differently, so any of the failed writes may have been applied.
+    """
+
+    kind = IndeterminateError.kind
+    exit_code = ExitCode.INDETERMINATE
+
+
 class UndecidedError(KvctlError):
     """A check was inconclusive, because the tested situation never occurred (exit code 7)."""
 

@@ -143,7 +143,7 @@ def _delete(
     client: BatchClient, keys: Sequence[bytes], options: Mapping[bytes, WriteOptions]
 ) -> None:
     def delete_round(round_keys: Sequence[bytes]) -> dict[bytes, StoreError]:
-        with client.batch() as batch:
+        with client.batch(raise_errors=False) as batch:
             deletes = {key: batch.delete(key, **options[key]) for key in round_keys}
         return {key: delete.error for key, delete in deletes.items() if delete.error is not None}
 

@@ -14,6 +14,7 @@ Public API:
   from `kvctl`. `async_loop`, `loop_attachment` and `async_scans` connect the shared code to the
   event loop.
 * `batch`: `Batch`, which pipelines many requests for bulk loads and benchmarks.
+  `batch_failures` raises the failures that its caller has not seen.
 * `scans`: paged scans of the ring, and `ScanGaps` for partial scans.
 * `ordered_reads`: pipelined reads of a list of keys, in order, on any engine.
 * `observing`: reads without read repair, for commands and views that only observe.

@@ -14,6 +14,7 @@ from numbers import Real
 from typing import TYPE_CHECKING, TypeVar, Unpack
 
 from kvctl.client.arguments import Pairs, check_keys, iterate_pairs, unique_elements
+from kvctl.client.batch_failures import BatchFailures, see_failure
 from kvctl.client.batch_protocols import ReadWriteBatch
 from kvctl.client.operations import (
     DELETE,
@@ -87,9 +88,14 @@ class Batch(ReadWriteBatch):
 
     An invalid argument or a closed client raises `InvalidRequestError` immediately. Any other
     failure that a method does not list, including an unknown `via` node, is stored in the request's
-    `Pending.error` and counted in `failed`. Leaving the `with` block waits for all outstanding
-    requests and does not raise their errors. If the block raises an exception, outstanding requests
-    are abandoned instead: such a write may or may not be applied, and `failed` does not count it.
+    `Pending.error` and counted in `failed`.
+
+    Leaving the `with` block waits for all outstanding requests. It then raises `BatchError` if the
+    program has not seen a failure: the request had no callback, `completed` did not yield it, and
+    the block did not read its `error` or `result`, or `failed`, after it had failed. To check the
+    outcomes after the block instead, pass `raise_errors=False`. If the block raises an exception,
+    outstanding requests are abandoned: such a write may or may not be applied, and `failed` does
+    not count it.
 
     Callbacks run in the calling thread. A callback may submit a request, because the completed
     request's slot is already free, but it must not wait for one.
@@ -104,6 +110,7 @@ class Batch(ReadWriteBatch):
         ordered: bool = False,
         collect: bool = False,
         on_done: Callable[[Pending], None] | None = None,
+        raise_errors: bool = True,
     ) -> None:
         if not isinstance(in_flight, int | Real):
             raise wrong_type_error(in_flight, "`in_flight` must be a number")
@@ -113,8 +120,7 @@ class Batch(ReadWriteBatch):
             )
         if on_done is not None and not callable(on_done):
             raise wrong_type_error(on_done, "`on_done` must be callable")
-        self.failed = 0
-        """Number of requests that have failed so far."""
+        self._failures = BatchFailures(raise_errors=raise_errors)
         self.outstanding = 0
         """Number of requests that have been submitted and have not completed."""
         self._outstanding_bytes = 0
@@ -482,13 +488,16 @@ class Batch(ReadWriteBatch):
             )
         while self._completed or self.outstanding:
             if self._completed:
-                yield self._completed.popleft()
+                pending = self._completed.popleft()
+                see_failure(pending)
+                yield pending
             else:
                 self._loop.turn()
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         if error is None:
             self.wait()
+            self._failures.raise_unseen()
         else:
             self._loop.abandon(self._on_complete_bound)
             self.outstanding = self._outstanding_bytes = 0
@@ -545,8 +554,8 @@ class Batch(ReadWriteBatch):
         """Free a completed request's slot, and release the next request for the same key."""
         self.outstanding -= 1
         self._outstanding_bytes -= pending.content_bytes
-        if pending.error is not None:
-            self.failed += 1
+        if pending.failure is not None:
+            self._failures.add(pending, has_callback=pending.on_done is not None)
         if self._completed is not None:
             self._completed.append(pending)
         if self._last_by_key is None:
@@ -555,8 +564,8 @@ class Batch(ReadWriteBatch):
         if successor is not None:
             pending.next = None
             successor.restart_clock()
-            if pending.error is not None and successor.joins:
-                self._loop.fail_unsent(successor, pending.error)
+            if pending.failure is not None and successor.joins:
+                self._loop.fail_unsent(successor, pending.failure)
             else:
                 self._loop.submit(successor)
         else:

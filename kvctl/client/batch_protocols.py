@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol, Self, Unpack
 
 from kvctl.client.arguments import Pairs, check_keys, iterate_pairs
+from kvctl.client.batch_failures import BatchFailures
 from kvctl.client.operations import GetOptions, PutOptions, WriteOptions
 from kvctl.client.results import Version
 from kvctl_node.errors import StoreError
@@ -63,10 +64,15 @@ OnRequest = Callable[[TimedRequest], None]
 class WriteBatch(Protocol):
     """A batch on any engine, with `put`, `put_all`, `delete`, `wait` and `failed` as in `Batch`.
 
-    Leaving the `with` block waits for all requests.
+    Leaving the `with` block waits for all requests, and raises `BatchError` as `Batch` does.
     """
 
-    failed: int
+    _failures: BatchFailures
+
+    @property
+    def failed(self) -> int:
+        """Number of requests that have failed so far."""
+        return self._failures.see_count()
 
     @abstractmethod
     def put(
@@ -120,6 +126,7 @@ class WriteBatch(Protocol):
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         if error is None:
             self.wait()
+            self._failures.raise_unseen()
 
 
 class ReadWriteBatch(WriteBatch, Protocol):
@@ -170,5 +177,7 @@ class ReadWriteBatch(WriteBatch, Protocol):
 class BatchClient(Protocol):
     """A destination for a bulk load: any `KeyValueClient`, or the client of an external store."""
 
-    def batch(self, in_flight: int | None = None, *, ordered: bool = False) -> WriteBatch:
+    def batch(
+        self, in_flight: int | None = None, *, ordered: bool = False, raise_errors: bool = True
+    ) -> WriteBatch:
         """Create a batch. With `ordered`, the requests for each key are applied in order."""

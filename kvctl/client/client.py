@@ -441,6 +441,7 @@ class Client(BaseClient, KeyValueClient):
         ordered: bool = False,
         collect: bool = False,
         on_done: Callable[[Pending], None] | None = None,
+        raise_errors: bool = True,
     ) -> Batch:
         """Create a `Batch`, which keeps many requests in flight for higher throughput.
 
@@ -455,6 +456,8 @@ class Client(BaseClient, KeyValueClient):
             collect: Keep completed requests until `Batch.completed` yields them.
             on_done: Called with each request when it completes, unless the request has its own
                 callback.
+            raise_errors: Raise `BatchError` at the end of the `with` block if a request has failed
+                and the program has not seen that.
 
         Raises:
             `InvalidRequestError`: An argument is invalid.
@@ -471,6 +474,7 @@ class Client(BaseClient, KeyValueClient):
             ordered=ordered,
             collect=collect,
             on_done=on_done,
+            raise_errors=raise_errors,
         )
 
     def check_replicas(self, *, r: Quorum | None = None, w: Quorum | None = None) -> None:

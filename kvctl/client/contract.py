@@ -210,7 +210,12 @@ class KeyValueClient(ABC):
 
     @abstractmethod
     def batch(
-        self, in_flight: int | None = None, *, ordered: bool = False, on_done: OnWrite | None = None
+        self,
+        in_flight: int | None = None,
+        *,
+        ordered: bool = False,
+        on_done: OnWrite | None = None,
+        raise_errors: bool = True,
     ) -> WriteBatch:
         """Create a batch, which keeps many writes in flight."""
 

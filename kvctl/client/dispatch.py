@@ -246,7 +246,7 @@ class Dispatcher:
             self._fail(pending, error, now)
 
     def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
-        pending.error = error
+        pending.failure = error
         self._finish(pending, now)
 
 

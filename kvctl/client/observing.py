@@ -34,10 +34,10 @@ def observe_key(client: KeyReader, key: str | bytes, **options: Unpack[GetOption
 
 
 def observe_keys(
-    open_batch: Callable[[], Batch], keys: Iterable[bytes], **options: Unpack[GetOptions]
+    open_batch: Callable[..., Batch], keys: Iterable[bytes], **options: Unpack[GetOptions]
 ) -> dict[bytes, PendingGet]:
     """Read the keys of a listing without read repair, and return the finished reads."""
-    with open_batch() as batch:
+    with open_batch(raise_errors=False) as batch:
         return {key: batch.get(key, lists=True, **_without_repair(options)) for key in keys}
 
 

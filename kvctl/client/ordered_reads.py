@@ -84,7 +84,7 @@ def _pipeline(
 ) -> Iterator[Callable[[bytes], StartedRead]]:
     """Provide the function that starts a read on this kind of client."""
     if isinstance(client, Client) and depth > 1:
-        with client.batch(depth) as batch:
+        with client.batch(depth, raise_errors=False) as batch:
             yield lambda key: batch.get(key, **options).result
     elif isinstance(client, ConcurrentReader):
         yield lambda key: client.start_get(key, options)

@@ -101,7 +101,7 @@ def abandon_request(first: Pending, reason: str) -> None:
     while pending is not None:
         pending.on_settled = pending.on_done = None
         if not pending.done:
-            pending.error = lost_response_error(pending, reason)
+            pending.failure = lost_response_error(pending, reason)
             pending.done, pending.finished_at = True, first.driver.monotonic()
         pending = pending.next
 

@@ -116,7 +116,7 @@ class ReadWindow:
         self.waiting.pop(pending, None)
         reserved = self._admitted.pop(pending, 0)
         self._admitted_bytes -= reserved
-        if reserved and pending.error is None:
+        if reserved and pending.failure is None:
             self._progress_at = pending.finished_at
 
 

@@ -18,6 +18,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from kvctl.client.batch_failures import see_failure
 from kvctl.client.clock import ClientClock
 from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
 from kvctl_node.config.data_centers import Quorum, quorum_size
@@ -122,8 +123,10 @@ class Pending(msgspec.Struct, eq=False):
     refusal: Failed | None = None
     """The last definite rejection, kept while another node is tried."""
     reply: ClientReply | None = None
-    error: StoreError | None = None
-    """The exception that the request failed with, or None if it succeeded or is in flight."""
+    failure: StoreError | None = None
+    """The value of `error`. The client's own code uses this field, which a batch does not track."""
+    is_failure_seen: bool = False
+    on_failure_seen: Callable[[], None] | None = None
     done: bool = False
     """Whether the request has succeeded or failed."""
     finished_at: float = 0.0
@@ -159,6 +162,11 @@ class Pending(msgspec.Struct, eq=False):
     """Slow nodes that sent this request elsewhere."""
     failover_dc: str | None = None
     """The remote data center that provided this request's local quorum, if any."""
+
+    @property
+    def error(self) -> StoreError | None:
+        """The exception that the request failed with, or None if it succeeded or is in flight."""
+        return self.failure and see_failure(self)
 
     @property
     def overwrites(self) -> bool:
@@ -228,8 +236,9 @@ class Pending(msgspec.Struct, eq=False):
         """Block until the request is done, then return the raw reply or raise its error."""
         if not self.done:
             self.driver.wait(self)
-        if self.error is not None:
-            raise self.error
+        if self.failure is not None:
+            see_failure(self)
+            raise self.failure
         assert self.reply is not None
         return self.reply
 

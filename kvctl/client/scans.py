@@ -271,7 +271,7 @@ class Scan(ScanState):
                 limit -= len(results)
             yield results
 
-    def conflicts(self, open_batch: Callable[[], Batch]) -> Iterator[GetResult]:
+    def conflicts(self, open_batch: Callable[..., Batch]) -> Iterator[GetResult]:
         """Yield the keys that have siblings."""
         cursor: ScanCursor | None = _START
         while cursor is not None:

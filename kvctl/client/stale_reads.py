@@ -218,7 +218,7 @@ class StaleReader:
         if not merged.versions:
             if stale.reads:
                 stale.error.message += _NO_VALUE
-            get.error = stale.error
+            get.failure = stale.error
             self._finish(get, now)
             return
         replied = tuple(dict.fromkeys(node for reply in replies for node in reply.replied))

@@ -201,7 +201,10 @@ class Restorer(Loader):
                 hint="restore into a separate cluster, or use --replace to overwrite existing "
                 "keys, even newer ones, and delete those not in the backup",
             )
-        with gzip.open(directory / RECORDS_FILE) as records, client.batch() as reads:
+        with (
+            gzip.open(directory / RECORDS_FILE) as records,
+            client.batch(raise_errors=False) as reads,
+        ):
             lines = read_lines(cast("IO[bytes]", records))
             self.load(client, self._prefetch(lines, reads), on_line)
         if not replace or self.tally.rejected or self.tally.indeterminate:

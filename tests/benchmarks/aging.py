@@ -59,7 +59,7 @@ class Writer:
     @contextmanager
     def batch(self, client: Client | None = None) -> Iterator[Batch]:
         """Yield a batch, and exit if any of its requests fails."""
-        with (client or self._client).batch(self._in_flight) as batch:
+        with (client or self._client).batch(self._in_flight, raise_errors=False) as batch:
             yield batch
         if batch.failed:
             raise SystemExit(f"{batch.failed} requests to {self._cluster.store} failed")

@@ -43,6 +43,7 @@ LastCopyError           contradiction   2
 AlreadyRunningError     already_running 2
 WrongEngineError        wrong_engine    2
 ConflictError           conflict        6
+BatchError              indeterminate   4
 UndecidedError          undecided       7
 RefutedError            refuted         1
 MissedChangesError      missed_changes  1

@@ -188,7 +188,7 @@ class Recovery:
         """Return the finished reads of `keys`. A pass that only checks repairs no replica."""
         if not self._write:
             return observe_keys(self._client.batch, keys, **options)
-        with self._client.batch() as batch:
+        with self._client.batch(raise_errors=False) as batch:
             return {key: batch.get(key, lists=True, **options) for key in keys}
 
     def _compare(self, saved: Saved, current: StoredObject) -> Result:
@@ -236,7 +236,7 @@ class Recovery:
 
     def _find_new_siblings(self, results: list[Result]) -> None:
         """Read the restored keys back, because a write's coordinator may lack a concurrent one."""
-        with self._client.batch() as batch:
+        with self._client.batch(raise_errors=False) as batch:
             reads = {
                 i: batch.get(result.saved.key)
                 for i, result in enumerate(results)

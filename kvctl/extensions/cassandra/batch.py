@@ -7,6 +7,7 @@ from queue import SimpleQueue
 from typing import Unpack
 
 from kvctl.client.batch import IN_FLIGHT_BYTES_MAX
+from kvctl.client.batch_failures import BatchFailures, RequestOutcome
 from kvctl.client.batch_protocols import OnWrite, WriteBatch
 from kvctl.client.operations import DELETE, PUT, AnyOptions, PutOptions, WriteOptions, has_condition
 from kvctl.engine.capabilities import Capability, UnsupportedError
@@ -21,15 +22,14 @@ from kvctl.extensions.cassandra.results import unsupported
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 
-class PendingWrite:
+class PendingWrite(RequestOutcome):
     """A write in a batch. Its `error` is meaningful once it is `done`."""
 
     def __init__(self, key: bytes, size: int, on_done: OnWrite | None) -> None:
-        self.key = key
+        super().__init__(key)
         self.size = size
         self.on_done = on_done
         self.done = False
-        self.error: StoreError | None = None
 
 
 class CassandraBatch(WriteBatch):
@@ -38,9 +38,11 @@ class CassandraBatch(WriteBatch):
     Callbacks run in the submitting thread. Leaving the `with` block waits for all writes.
     """
 
-    def __init__(self, table: RecordTable, in_flight: int, on_done: OnWrite | None) -> None:
+    def __init__(
+        self, table: RecordTable, in_flight: int, on_done: OnWrite | None, *, raise_errors: bool
+    ) -> None:
         self.outstanding = 0
-        self.failed = 0
+        self._failures = BatchFailures(raise_errors=raise_errors)
         self._table = table
         self._in_flight = in_flight
         self._on_done = on_done
@@ -119,9 +121,10 @@ class CassandraBatch(WriteBatch):
         self._table.connection.owner.check()
         pending, error = self._responses.get()
         assert error is None or isinstance(error, StoreError)
-        pending.done, pending.error = True, error
+        pending.done, pending.failure = True, error
         self.outstanding -= 1
         self._outstanding_bytes -= pending.size
-        self.failed += error is not None
+        if error is not None:
+            self._failures.add(pending, has_callback=pending.on_done is not None)
         if pending.on_done is not None:
             pending.on_done(pending)

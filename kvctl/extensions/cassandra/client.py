@@ -99,11 +99,14 @@ class CassandraClient(KeyValueClient):
         *,
         ordered: bool = False,
         on_done: OnWrite | None = None,
+        raise_errors: bool = True,
     ) -> CassandraBatch:
         """Create a batch of writes. Their timestamps always keep the writes to a key in order."""
         if in_flight is not None and in_flight < 1:
             raise InvalidRequestError(f"`in_flight` must be a positive integer, not {in_flight}")
-        return CassandraBatch(self._table, in_flight or self.usual_in_flight, on_done)
+        return CassandraBatch(
+            self._table, in_flight or self.usual_in_flight, on_done, raise_errors=raise_errors
+        )
 
     @property
     def usual_in_flight(self) -> int:

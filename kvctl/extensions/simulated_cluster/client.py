@@ -15,6 +15,7 @@ from typing import Unpack
 from msgspec.structs import replace
 
 from kvctl.client.arguments import as_bytes
+from kvctl.client.batch_failures import BatchFailures
 from kvctl.client.batch_protocols import OnRequest, ReadWriteBatch
 from kvctl.client.operations import (
     DELETE,
@@ -62,13 +63,17 @@ class SimulatedClient:
         return self.cluster.describe(self.next_coordinator())
 
     def batch(
-        self, in_flight: int | None = None, *, on_done: OnRequest | None = None
+        self,
+        in_flight: int | None = None,
+        *,
+        on_done: OnRequest | None = None,
+        raise_errors: bool = True,
     ) -> SimulatedBatch:
         """Return a batch that keeps at most `in_flight` requests outstanding.
 
         If `in_flight` is None, the batch sends requests in bulk instead of one at a time.
         """
-        return SimulatedBatch(self, in_flight, on_done)
+        return SimulatedBatch(self, in_flight, on_done, raise_errors=raise_errors)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         """Yield every key with the given prefix. Raise `StoreError` if a node rejects the scan."""
@@ -90,9 +95,14 @@ class SimulatedBatch(ReadWriteBatch):
     """A batch of pipelined requests. It is not ordered, so `joins` has no effect."""
 
     def __init__(
-        self, client: SimulatedClient, in_flight: int | None, on_done: OnRequest | None
+        self,
+        client: SimulatedClient,
+        in_flight: int | None,
+        on_done: OnRequest | None,
+        *,
+        raise_errors: bool,
     ) -> None:
-        self.failed = 0
+        self._failures = BatchFailures(raise_errors=raise_errors)
         self._client, self._cluster = client, client.cluster
         self._in_flight = in_flight or BULK_FRAME_REQUESTS
         self._requests_per_frame = 1 if in_flight else BULK_FRAME_REQUESTS
@@ -183,16 +193,17 @@ class SimulatedBatch(ReadWriteBatch):
             if request_id in replies:
                 reply = replies[request_id]
                 if isinstance(reply, Failed):
-                    pending.error = rejection_error(pending, reply)
+                    pending.failure = rejection_error(pending, reply)
                 else:
                     pending.reply = reply
             elif now_s >= pending.deadline:
-                pending.error = IndeterminateError("request timed out")
+                pending.failure = IndeterminateError("request timed out")
             else:
                 continue
             del self._waiting[request_id]
             pending.done, pending.finished_at = True, now_s
-            self.failed += pending.error is not None
+            if pending.failure is not None:
+                self._failures.add(pending, has_callback=pending.on_done is not None)
             if pending.on_done is not None:
                 pending.on_done(pending)
         return False

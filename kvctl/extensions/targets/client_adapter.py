@@ -20,6 +20,7 @@ from typing import Unpack
 
 from kvctl.client.arguments import as_bytes
 from kvctl.client.batch import default_in_flight
+from kvctl.client.batch_failures import BatchFailures, RequestOutcome
 from kvctl.client.batch_protocols import OnRequest, ReadWriteBatch
 from kvctl.client.operations import DELETE, GET, PUT, GetOptions, PutOptions, Support, WriteOptions
 from kvctl.extensions.targets.base import (
@@ -52,14 +53,13 @@ def _text(key: str | bytes) -> str:
     return decode_key(key) if isinstance(key, bytes) else key
 
 
-class StorePending:
+class StorePending(RequestOutcome):
     """A request in flight, which is a `TimedRequest`."""
 
     def __init__(self, request: StoreRequest, on_done: OnRequest | None) -> None:
+        super().__init__(encode_key(request.key))
         self.request = request
-        self.key = encode_key(request.key)
         self.on_done = on_done
-        self.error: StoreError | None = None
         self.values: tuple[bytes | None, ...] = ()
         """The values that a read returned."""
         self.reply: GetDone | None = None
@@ -71,7 +71,7 @@ class StorePending:
     ) -> None:
         """Store the result or error, then call `done`."""
         if isinstance(response, StoreError):
-            self.error = response
+            self.failure = response
         elif self.request.is_read:
             self.values = response.values
             self.reply = GetDone(0, (self.values[0] if self.values else None) or b"", "", ())
@@ -85,8 +85,10 @@ class StorePending:
 class StoreBatch(ReadWriteBatch):
     """A batch of up to `in_flight` concurrent requests. Requests for one key stay in order."""
 
-    def __init__(self, client: StoreClient, in_flight: int, on_done: OnRequest | None) -> None:
-        self.failed = 0
+    def __init__(
+        self, client: StoreClient, in_flight: int, on_done: OnRequest | None, *, raise_errors: bool
+    ) -> None:
+        self._failures = BatchFailures(raise_errors=raise_errors)
         self._in_flight = in_flight
         self._on_done = on_done
         self._outstanding = 0
@@ -146,6 +148,7 @@ class StoreBatch(ReadWriteBatch):
         try:
             if error is None:
                 self.wait()
+                self._failures.raise_unseen()
         finally:
             self._is_abandoned = True
             for queue in self._queues:
@@ -172,7 +175,8 @@ class StoreBatch(ReadWriteBatch):
         if isinstance(done, BaseException):
             raise done
         self._outstanding -= 1
-        self.failed += done.error is not None
+        if done.failure is not None:
+            self._failures.add(done, has_callback=done.on_done is not None)
         if done.on_done is not None:
             done.on_done(done)
 
@@ -220,9 +224,12 @@ class StoreClient:
         *,
         ordered: bool = False,
         on_done: OnRequest | None = None,
+        raise_errors: bool = True,
     ) -> StoreBatch:
         """Return a batch of concurrent requests. Requests for one key always stay in order."""
-        return StoreBatch(self, in_flight or self.usual_in_flight, on_done)
+        return StoreBatch(
+            self, in_flight or self.usual_in_flight, on_done, raise_errors=raise_errors
+        )
 
     @property
     def usual_in_flight(self) -> int:

@@ -58,7 +58,7 @@ class KvctlStore(DataTypeStore):
         self._note_write(result)
 
     def delete_keys(self, keys: Sequence[str]) -> None:
-        with self._client.batch() as batch:
+        with self._client.batch(raise_errors=False) as batch:
             deletes = [batch.delete(key) for key in keys]
         for delete in deletes:
             delete.result()

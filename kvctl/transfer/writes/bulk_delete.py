@@ -50,7 +50,7 @@ def delete_keys(
 
     def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         requests: list[BatchRequest] = []
-        with client.batch() as batch:
+        with client.batch(raise_errors=False) as batch:
             for key in keys:
                 with_context: WriteOptions = {**options, "context": contexts[key]}
                 requests.append(batch.delete(key, **with_context))

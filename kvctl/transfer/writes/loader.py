@@ -67,7 +67,7 @@ class Loader:
         try:
             with (
                 suppress(StalledError),
-                client.batch(self.in_flight, ordered=True) as batch,
+                client.batch(self.in_flight, ordered=True, raise_errors=False) as batch,
                 suppress(_StopReadingError),
             ):
                 writer = RecordWriter(

@@ -117,7 +117,7 @@ class AttemptFinder:
     def _read(self, keys: Sequence[Key], r: int | None) -> dict[Key, PendingGet]:
         """Read keys without blocking repair, which needs more than half of the replicas."""
         is_linearizable = self._client.is_linearizable
-        with self._client.batch() as batch:
+        with self._client.batch(raise_errors=False) as batch:
             return {key: batch.get(key, r=None if is_linearizable(key) else r) for key in keys}
 
 

@@ -85,7 +85,7 @@ SUBMISSIONS = {
     "huge-fill": (f"fill {'9' * 900}\n", "invalid", 1, "COUNT must be"),
     "huge-time": (f"time {'9' * 900}\n", "invalid", 1, "at most one year"),
     "binary": (bytes(range(128, 256)), "invalid", 1, "not valid UTF-8"),
-    "gzip": (gzip.compress(STEPS.encode()), "invalid", None, "gzip"),
+    "gzip": (gzip.compress(STEPS.encode()), "invalid", 1, "UTF-8"),
     "cut-utf-16": (STEPS.encode("utf-16")[:-1], "invalid", None, "invalid UTF-16"),
     "a-year": ("time 365d\n", "limit", 1, "simulated time"),
     "many-minutes": ("settle 4m\n" * 3, "limit", 3, "simulated time"),

@@ -88,7 +88,7 @@ def test_why_reports_what_a_get_returns(kvctl: Command, on) -> None:
 def test_a_python_client_follows_the_cluster_unless_it_opts_out(on, home: Path, of_client) -> None:
     options = {} if of_client is None else {"allow_stale": of_client}
     for client in (api.connect(**options), api.Cluster(name="demo", home=home).client(**options)):
-        with client.batch() as batch:
+        with client.batch(raise_errors=False) as batch:
             read = batch.get("k")
         assert (read.error is None) == (of_client is None)
 

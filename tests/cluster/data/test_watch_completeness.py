@@ -73,7 +73,7 @@ class Workload:
     def _write_until(self, stop):
         with self._cluster.client() as client:
             while not stop.wait(0.01):
-                with client.batch() as batch:
+                with client.batch(raise_errors=False) as batch:
                     writes = [self._submit(batch, number) for number in range(40)]
                 self.acknowledged.update(
                     (op, write.key.decode()) for op, write in writes if write.error is None

@@ -46,7 +46,7 @@ def load(cluster: kvctl.Cluster) -> Iterator[None]:
     def work() -> None:
         with cluster.client() as client:
             while not stop.wait(0.1):
-                with client.batch() as batch:
+                with client.batch(raise_errors=False) as batch:
                     batch.put_all((f"k{number}", b"v") for number in range(50))
 
     thread = threading.Thread(target=work)

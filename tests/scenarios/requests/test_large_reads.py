@@ -78,7 +78,7 @@ def test_waiting_behind_reads_that_succeed_does_not_use_up_the_timeout(driver):
 
 
 def test_a_stuck_node_does_not_hold_up_small_reads_from_another(driver):
-    with store(driver).batch() as batch:
+    with store(driver).batch(raise_errors=False) as batch:
         batch.get(KEYS[0], via="n1").wait()
         driver.links.faults["n1", "app"] = StreamFault(drop=True)
         stuck = [batch.get(key, via="n1") for key in KEYS]
@@ -102,7 +102,7 @@ def test_waiting_reads_time_out_together_and_free_the_window(driver):
     client = store(driver)
     client.batch().get(KEYS[0], via="n1").wait()
     driver.links.faults["n1", "app"] = StreamFault(drop=True)
-    with client.batch() as batch:
+    with client.batch(raise_errors=False) as batch:
         reads = [batch.get(key, via="n1", timeout_s=1) for key in KEYS]
     assert {type(read.error) for read in reads} == {UnavailableError}
     assert max(read.finished_at for read in reads) - reads[0].finished_at < 1
@@ -119,7 +119,7 @@ def test_a_read_that_never_gets_room_times_out_without_a_stale_read(allow_stale)
     with Driver(SimulatedCluster(3, mode="sloppy"), seed=0) as driver:
         client = store(driver)
         client.put("late", 2 * VALUE, w=3)
-        with client.batch() as batch:
+        with client.batch(raise_errors=False) as batch:
             batch.get(KEYS[0], via="n1").wait()
             driver.links.faults["n1", "app"] = StreamFault(drop=True)
             batch.get_all(KEYS, via="n1", timeout_s=2)

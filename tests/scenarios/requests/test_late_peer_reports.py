@@ -165,7 +165,7 @@ def test_dashboard_promises_nothing_under_random_loss():
 )
 def test_puts_time_out_only_if_no_redirect_avoids_it(mode, victims, others, fails):
     cluster, _ = cluster_with_slow_links(mode, victims, others)
-    with cluster.client.batch() as batch:
+    with cluster.client.batch(raise_errors=False) as batch:
         puts = [batch.put(f"k{number}", "v") for number in range(200)]
     assert any(put.error for put in puts) == fails
 
@@ -191,9 +191,9 @@ def test_prediction_matches_the_requests(mode, victims, others):
     outlook = cluster_outlook(model)
     keys = {cluster.ring.partition_of(key): key for key in (b"k%d" % n for n in range(2000))}
     assert len(keys) == outlook.partitions
-    with cluster.client.batch() as batch:
+    with cluster.client.batch(raise_errors=False) as batch:
         gets = [batch.get(key) for key in keys.values()]
-    with cluster.client.batch() as batch:
+    with cluster.client.batch(raise_errors=False) as batch:
         puts = [batch.put(key, "v") for key in keys.values()]
     failed = [sum(request.error is not None for request in requests) for requests in (gets, puts)]
     assert failed == [outlook.no_read, outlook.no_write]

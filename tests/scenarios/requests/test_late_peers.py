@@ -101,7 +101,7 @@ def test_request_waits_only_for_its_quorum_after_a_slow_fault(seed):
     keys = [b"k%d" % number for number in range(10)]
     for stage in fault.stages:
         pass_through(cluster, stage)
-        with cluster.client.batch() as batch:
+        with cluster.client.batch(raise_errors=False) as batch:
             for key in keys:
                 batch.put(key, "slow")
     pass_through(cluster, Stage(6))
@@ -181,7 +181,7 @@ def test_cluster_that_is_slow_everywhere_redirects_nothing(delay_s):
     cluster.network.default_quality = LinkQuality(delay_s=delay_s)
     cluster.run_for(10)
     cluster.client.remember(100)
-    with cluster.client.batch() as batch:
+    with cluster.client.batch(raise_errors=False) as batch:
         puts = [batch.put(f"k{number}", "v") for number in range(30)]
     assert not any(put.redirected_by or (put.error is None and put.result().hinted) for put in puts)
     assert all((put.error is None) == (delay_s < 1) for put in puts)

@@ -222,7 +222,7 @@ def test_scans_and_listings_are_never_stale() -> None:
     store.kill("n1", "n2")
     with pytest.raises(UnavailableError):
         list(store.client.scan())
-    with store.client.batch() as batch:
+    with store.client.batch(raise_errors=False) as batch:
         listed = batch.get(store.key, lists=True)
     assert isinstance(listed.error, UnavailableError)
 

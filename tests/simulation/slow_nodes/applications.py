@@ -88,13 +88,13 @@ def run_batch(driver: Driver, client: Client, scenario: Scenario, steps: Iterabl
     if not scenario.overlaps:
         for pause_s, request in steps:
             driver.sleep(pause_s)
-            with suppress(_Interrupted), client.batch() as batch:
+            with suppress(_Interrupted), client.batch(raise_errors=False) as batch:
                 request(batch)
                 batch.wait(scenario.cancel_after_s)
                 if batch.outstanding:
                     raise _Interrupted
         return
-    with client.batch() as batch:
+    with client.batch(raise_errors=False) as batch:
         for pause_s, request in steps:
             due_s = driver.monotonic() + pause_s
             batch.wait(pause_s)

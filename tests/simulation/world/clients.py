@@ -95,7 +95,8 @@ class User:
             kinds = [kinds[0]] * len(kinds)
         while kinds.count(Kind.REGISTER) > CONCURRENT_REGISTER_CALLS_MAX:
             kinds.remove(Kind.REGISTER)
-        with client.batch(rng.choice([4, None, None]), ordered=rng.random() < 0.2) as batch:
+        in_flight, ordered = rng.choice([4, None, None]), rng.random() < 0.2
+        with client.batch(in_flight, ordered=ordered, raise_errors=False) as batch:
             for kind in kinds:
                 self._world.take_action(0.5)
                 self._send(batch, kind, via)

@@ -12,13 +12,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import zmq
 
 from kvctl.client.batch import Batch
 from kvctl.client.client import Client
-from kvctl.client.request import Pending
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.zmq_transport import system_environment
@@ -292,13 +291,11 @@ class ClientParts(NamedTuple):
     loop: RequestLoop
     builder: RequestBuilder
 
-    def batch(
-        self, in_flight: int = 256, on_done: Callable[[Pending], None] | None = None
-    ) -> Batch:
+    def batch(self, in_flight: int = 256, **options: Any) -> Batch:
         """Create a batch on this request loop and builder, as `Client.batch` does."""
         self.loop.refresher.start()
         self.loop.refresher.wait_for_topology()
-        return Batch(self.loop, self.builder, in_flight, on_done=on_done)
+        return Batch(self.loop, self.builder, in_flight, **options)
 
 
 class ScriptedCluster:

@@ -319,7 +319,7 @@ def test_joined_writes_fail_with_their_predecessor_but_later_puts_are_sent(
 ) -> None:
     cluster.reject(FailureKind.INVALID)
     client = cluster.client()
-    with client.batch(ordered=True) as batch:
+    with client.batch(ordered=True, raise_errors=False) as batch:
         first = batch.put("k", b"first")
         joined = [batch.put("k", b"joins", joins=True), batch.delete("k", joins=True)]
         other = batch.put("k", b"other")

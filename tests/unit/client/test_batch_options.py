@@ -53,7 +53,7 @@ def test_each_request_has_its_options_and_calls_its_own_callback(store: Simulate
 
 def test_only_a_joined_write_fails_with_its_predecessor(store: SimulatedStore) -> None:
     store.stop("n3")
-    with store.client.batch(ordered=True) as batch:
+    with store.client.batch(ordered=True, raise_errors=False) as batch:
         joined, separate = [], []
         for method, arguments in WRITES.items():
             batch.put(method, "rejected", w=3, mode="strict")

@@ -44,7 +44,7 @@ def test_a_late_success_completes_a_write_whose_retry_cannot_overwrite_anything(
 def test_a_timeout_counts_against_a_node_that_has_answered_a_later_request(driver: Driver) -> None:
     client, first = connect(driver)
     driver.links.faults["app", first] = StreamFault(drop=True)
-    with client.batch() as batch:
+    with client.batch(raise_errors=False) as batch:
         batch.get("k", via=first, timeout_s=0.3)
         batch.wait(0.05)
         driver.links.faults.clear()
@@ -76,7 +76,7 @@ def test_a_silent_node_is_checked_every_second_until_it_responds_in_time(
 def test_an_overdue_update_diverts_other_requests_before_it_times_out(driver: Driver) -> None:
     client, first = connect(driver)
     driver.links.faults["app", first] = StreamFault(drop=True)
-    with client.batch() as batch:
+    with client.batch(raise_errors=False) as batch:
         update = batch.increment("count", via=first, timeout_s=2)
         while driver.monotonic() < update.started_at + 1.2:
             batch.wait(0.05)

@@ -159,7 +159,7 @@ def test_requests_coalesce_until_they_match_the_number_in_flight(
 def test_timed_out_requests_are_removed_from_the_in_flight_count(cluster: ScriptedCluster) -> None:
     client = cluster.parts(timeout_s=0.3)
     cluster.stop_responding()
-    with client.batch() as batch:
+    with client.batch(raise_errors=False) as batch:
         for number in range(200):
             batch.put(f"k{number}", b"v")
     assert batch.failed == 200

@@ -77,7 +77,7 @@ class Loop:
 
     def fail(self, pending):
         self.answer(pending)
-        pending.error = UnavailableError("timed out")
+        pending.failure = UnavailableError("timed out")
 
     def cancel(self, pending):
         self.fail(pending)

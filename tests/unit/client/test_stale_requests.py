@@ -145,7 +145,7 @@ def test_the_constructor_of_either_client_takes_the_option(cluster: ScriptedClus
 def test_a_finished_stale_read_leaves_nothing_in_flight(cluster: ScriptedCluster) -> None:
     lose_quorum(cluster, silent=("n2",))
     client = cluster.client(timeout_s=20)
-    with client.batch() as batch:
+    with client.batch(raise_errors=False) as batch:
         read = batch.get("absent", allow_stale=True)
     assert read.started_at < read.finished_at < read.deadline
     assert not client._loop.stale_reader.active

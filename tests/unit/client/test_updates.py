@@ -55,7 +55,7 @@ def test_an_ordered_batch_waits_until_a_forwarded_update_has_expired(cluster) ->
         return Failed(request.id, FailureKind.NOT_OWNER, "not a replica")
 
     n1.script(forward_and_crash)
-    with cluster.client(DEADLINE_S).batch(ordered=True) as batch:
+    with cluster.client(DEADLINE_S).batch(ordered=True, raise_errors=False) as batch:
         add = batch.set_add("k", "a", via="n1", timeout_s=2)
         remove = batch.set_remove("k", "a", via="n2")
     assert isinstance(add.error, kvctl.IndeterminateError) and remove.error is None

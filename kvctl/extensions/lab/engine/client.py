@@ -7,12 +7,12 @@ earlier client, and can be translated to `--after CLIENT`.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Unpack
 
 from kvctl.client import GetResult, KeyValueClient, PutResult, ScanGaps
 from kvctl.client.arguments import as_bytes, check_integer, unique_elements
+from kvctl.client.batch_failures import BatchFailures, RequestOutcome
 from kvctl.client.batch_protocols import OnWrite, WriteBatch
 from kvctl.client.operations import (
     DELETE,
@@ -168,9 +168,15 @@ class LabClient(KeyValueClient):
         return islice((result for result in results if len(result.values) >= siblings_min), limit)
 
     def batch(
-        self, in_flight: int | None = None, *, ordered: bool = False, on_done: OnWrite | None = None
+        self,
+        in_flight: int | None = None,
+        *,
+        ordered: bool = False,
+        on_done: OnWrite | None = None,
+        raise_errors: bool = True,
     ) -> LabBatch:
-        return LabBatch(self._driver, self, on_done, can_fill=not (self._dc or self._level))
+        can_fill = not (self._dc or self._level)
+        return LabBatch(self._driver, self, on_done, can_fill=can_fill, raise_errors=raise_errors)
 
     @property
     def _cluster_id(self) -> str:
@@ -216,15 +222,14 @@ class LabClient(KeyValueClient):
         )
 
 
-@dataclass
-class _Write:
+class _Write(RequestOutcome):
     """A queued write, or a delete if `value` is None."""
 
-    key: bytes
-    value: bytes | None
-    options: AnyOptions
-    on_done: OnWrite | None
-    error: StoreError | None = None
+    def __init__(
+        self, key: bytes, value: bytes | None, options: AnyOptions, on_done: OnWrite | None
+    ) -> None:
+        super().__init__(key)
+        self.value, self.options, self.on_done = value, options, on_done
 
 
 class LabBatch(WriteBatch):
@@ -235,16 +240,25 @@ class LabBatch(WriteBatch):
     """
 
     def __init__(
-        self, driver: StepDriver, client: LabClient, on_done: OnWrite | None, *, can_fill: bool
+        self,
+        driver: StepDriver,
+        client: LabClient,
+        on_done: OnWrite | None,
+        *,
+        can_fill: bool,
+        raise_errors: bool,
     ) -> None:
-        self.failed = 0
+        self._failures = BatchFailures(raise_errors=raise_errors)
         self._driver, self._client, self._can_fill = driver, client, can_fill
         self._on_done = on_done
         self._writes: list[_Write] = []
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
-        if kind is not None or not self._writes:
-            return
+        if kind is None and self._writes:
+            self._run_writes()
+            self._failures.raise_unseen()
+
+    def _run_writes(self) -> None:
         if templates := self._fill_templates():
             self._driver.step("fill", str(len(self._writes)), *templates)
             for write, reply in zip(self._writes, self._driver.cluster.fill_replies, strict=True):
@@ -300,8 +314,9 @@ class LabBatch(WriteBatch):
         return self._writes[-1]
 
     def _finish(self, write: _Write, error: StoreError | None) -> None:
-        write.error = error
-        self.failed += error is not None
+        write.failure = error
+        if error is not None:
+            self._failures.add(write, has_callback=write.on_done is not None)
         if write.on_done is not None:
             write.on_done(write)
 

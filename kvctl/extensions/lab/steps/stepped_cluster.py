@@ -237,7 +237,7 @@ class SteppedCluster(TracedCluster):
             load.preload(retry=False)
             measurement = load.run()
             self.last_bench = options, [measurement]
-            with client.batch() as batch:
+            with client.batch(raise_errors=False) as batch:
                 for key in list(client.keys(f"{KEY_PREFIX}{options.run:x}/")):
                     batch.delete(key)
         requests, errors = (
@@ -247,6 +247,8 @@ class SteppedCluster(TracedCluster):
         self.note("", f"the benchmark completed {requests} with {errors}")
         if measurement.errors:
             self.note("", f"first error: {measurement.samples[0]}")
+        if batch.failed:
+            self.note("", f"could not delete {pluralize(batch.failed, 'benchmark key')}")
 
     def list_keys(self, prefix: str) -> None:
         """Find the keys that start with `prefix`, and store them in `scanned_keys`.

@@ -120,6 +120,19 @@ def test_a_batch_limits_its_writes_in_flight_and_continues_after_a_failure(clien
     assert delete_us > put_us
 
 
+def test_a_batch_raises_a_failure_that_the_caller_has_not_seen(client, session):
+    session.respond = lambda attempt: attempt.finish(InvalidRequest("rejected"))
+    with pytest.raises(kvctl.BatchError, match="key 'k'"), client.batch() as batch:
+        batch.put("k", "v")
+    with client.batch() as batch:
+        write = batch.put("k", "v")
+        batch.wait()
+        assert write.error is not None
+    with client.batch(raise_errors=False) as batch:
+        batch.put("k", "v")
+    assert batch.failed == 1
+
+
 @pytest.mark.parametrize(
     ("options", "keyword", "values", "serial_level"),
     [

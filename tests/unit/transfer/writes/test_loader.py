@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kvctl.client.batch_failures import BatchFailures
 from kvctl.client.batch_protocols import WriteBatch
 from kvctl.errors import ClusterUnreachableError
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord, RefusedRecordError
@@ -30,8 +31,9 @@ class ScriptedStore(WriteBatch):
         """The error of each value. An `InvalidRequestError` is raised at submission."""
         self.sent, self._queued, self._defers = [], [], defers
 
-    def batch(self, in_flight, *, ordered):
+    def batch(self, in_flight, *, ordered, raise_errors):
         assert ordered and in_flight
+        self._failures = BatchFailures(raise_errors=raise_errors)
         return self
 
     def put(self, key, value, *, on_done, **options):
