@@ -62,7 +62,6 @@ def bring_up(
     started_s = time.monotonic()
     requested_transport()  # Reject a bad value before anything is created.
     with _open_or_create(directory, options, caller) as (state, is_new, announcements):
-        state.reject_other_releases()
         if options.foreground:
             create_marker(directory)
         resumed = nodes.resume_nodes(state, ())

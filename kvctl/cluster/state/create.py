@@ -147,13 +147,15 @@ def open_existing(
 
     This adopts the directory if it is a copy, and applies the changes in a configuration file. The
     caller must hold the lock. Raises `ContradictionError` if the options conflict with the cluster,
-    and the same errors as `ClusterDirectory.load` and `adopt_copy`.
+    `ClusterUnreachableError` if a node runs another release, and the same errors as
+    `ClusterDirectory.load` and `adopt_copy`.
     """
     config = directory.load_copy()
     check_disk_space(directory, config.names)
     state = LockedState(directory, with_origin(directory, config), caller)
     state.reject_elsewhere()
     announcements: tuple[str, ...] = (adopt_copy(state),) if directory.is_copy(state.config) else ()
+    state.reject_other_releases()
     if options.config is not None and not options.config.nodes:
         file = complete_file(options.config, options, state.config)
         if not _has_own_timing(options):

@@ -2,11 +2,13 @@
 
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
 from kvctl.cluster.config.apply import change_settings
+from kvctl.cluster.lifecycle.up_down import bring_up
+from kvctl.cluster.processes import version_skew
 from kvctl.cluster.state.create import create_cluster, open_existing
 from kvctl.cluster.state.durability import upgrade_durability
 from kvctl.cluster.state.locked_state import LockedState
@@ -14,7 +16,7 @@ from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.engine.caller import Caller
 from kvctl.engine.config_diff import DURABILITY
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ContradictionError
+from kvctl.errors import ClusterUnreachableError, ContradictionError
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.errors import ConfigError
@@ -130,10 +132,25 @@ def test_up_does_not_change_a_running_cluster(
 ) -> None:
     create(directory, flag("os"))
     monkeypatch.setattr(LockedState, "processes", Mock(return_value={"n1": Mock()}))
+    monkeypatch.setattr(version_skew, "other_releases", Mock(return_value={}))
     for options in (flag("fsync"), file(durability="fsync")):
         with pytest.raises(ContradictionError, match="running"):
             up(directory, options)
     assert up(directory, file()) == up(directory, flag("os")) == ("os", 0)
+
+
+@pytest.mark.parametrize("options", [flag("os"), file(durability="os"), flag("fsync")])
+def test_up_that_another_release_prevents_chooses_nothing(
+    directory: ClusterDirectory, options: UpOptions
+) -> None:
+    create_with_old_default(directory)
+    with (
+        patch.object(LockedState, "processes", return_value={"n1": Mock()}),
+        patch.object(version_skew, "other_releases", return_value={"n1": "0.1.0"}),
+        pytest.raises(ClusterUnreachableError, match="nothing was changed"),
+    ):
+        bring_up(directory, options, Caller(), timeout_s=None)
+    assert up(directory) == ("fsync", 1)
 
 
 @pytest.mark.parametrize("value", ["", "ram"])
