@@ -44,7 +44,9 @@ def nodetool_login(home: Path) -> list[str]:
 def admits(transport: asyncio.BaseTransport) -> bool:
     """Return True if the proxy may serve a connection that it has just accepted."""
     accepted = transport.get_extra_info("socket")
-    return peer_auth.is_own_connection(accepted) or not peer_auth.is_supported()
+    # Support is tested once, so this order settles it at the first connection. A later test could
+    # fail for lack of descriptors, and would then admit every user.
+    return not peer_auth.is_supported() or peer_auth.is_own_connection(accepted)
 
 
 def warn_if_exposed(cluster: LocalCluster, running: Iterable[str]) -> None:

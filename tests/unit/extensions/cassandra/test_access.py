@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import errno
+import socket
 import zipfile
+from functools import cache
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -33,6 +36,24 @@ def test_a_node_gets_a_new_jmx_password_and_the_agent_where_it_works(
     assert (path.read_text() != first, path.stat().st_mode & 0o777) == (True, 0o600)
     assert path.read_text().split()[1] not in flags
     assert ("-javaagent" in flags) is is_supported
+
+
+@pytest.mark.skipif(not peer_auth.is_supported(), reason="the system cannot identify clients")
+def test_the_proxy_rejects_a_client_that_it_fails_to_look_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    as_in_a_new_process = cache(peer_auth.is_supported.__wrapped__)
+    monkeypatch.setattr(peer_auth, "is_supported", as_in_a_new_process)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()),
+        listener.accept()[0] as accepted,
+    ):
+        transport = Mock(get_extra_info={"socket": accepted}.get)
+        assert access.admits(transport)
+        shortage = OSError(errno.EMFILE, "Too many open files")
+        monkeypatch.setattr(peer_auth, "_socket_owner", Mock(side_effect=shortage))
+        assert not access.admits(transport)
 
 
 def test_up_reports_each_reason_why_other_users_can_connect(
