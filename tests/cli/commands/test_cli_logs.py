@@ -46,11 +46,14 @@ def test_events_of_several_nodes_are_merged_by_time_and_filtered(
         return [line["kind"] for line in kvctl("events", "-o", "jsonl", *arguments).lines]
 
     assert kinds() == ["copy_lost", "sibling_created", "member_down"]
-    assert kvctl("events").text.splitlines()[0].endswith("n1  copy_lost  key=k")
+    assert (
+        kvctl("events").text.splitlines()[0].endswith("n1  copy_lost  key=k reason= actor_epoch=0")
+    )
     assert kinds("--key", "k") == ["copy_lost", "sibling_created"]
     assert kinds("--node", "n2") == ["sibling_created"]
     assert kinds("--kind", "member_down,sibling_created") == ["sibling_created", "member_down"]
-    assert kinds("-n", "1") == kinds("--key", "other") == ["member_down"]
+    assert kinds("-n", "1") == ["member_down"]
+    assert kinds("--key", "other") == []
     assert kinds("--key", "nobody's") == []
     assert kvctl("events", "--node", "n9").code == 2
     assert kvctl("events", "--key", "").code == 2  # Such as an unset shell variable.
@@ -66,10 +69,10 @@ def test_terminal_hides_uneventful_background_exchanges_unless_requested(
         )
     ]
     (nodes / "n1" / "events.jsonl").write_bytes(b"".join(rounds))
-    assert len(kvctl("events", terminal=True).text.splitlines()) == 2
+    assert kvctl("events", terminal=True).text.count("merkle_round") == 2
     assert len(kvctl("events").text.splitlines()) == 3
     requested = kvctl("events", "--kind", "merkle_round", terminal=True)
-    assert len(requested.text.splitlines()) == 3
+    assert requested.text.count("merkle_round") == 3
 
 
 def test_logs_and_events_use_the_same_time_zone(
