@@ -4,11 +4,11 @@ A key's name does not prove that a benchmark wrote it, because a user's `bench/2
 the form `bench/RUN/CLIENT/INDEX`. The value must also be one that the benchmark of this or an
 earlier release writes to that key.
 
-A counter has no room for a checksum. It belongs to a benchmark if its run ID is long enough to be
-random, and the same client has counters 0 and 1. A run creates those two first, and a cleanup
-deletes them last, so that a cleanup that fails halfway can be repeated. A run ID of decimal
-digits may be a date or a build number, so its counters are deleted only if the user names the run.
-The same goes for all keys of a run that is still in progress.
+A counter has no room for a checksum. Before a client creates its counters, it therefore writes a
+marker key with a checksum next to them. A cleanup deletes only counters that have a marker, and
+deletes the markers last, so that it can be repeated if it fails halfway.
+
+The keys of a run that is still in progress are deleted only if the user names that run.
 """
 
 from __future__ import annotations
@@ -17,14 +17,13 @@ import re
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from enum import Enum, auto
 from functools import cache
 from random import SystemRandom
 from typing import Protocol
 
 from kvctl.bench.bulk_writes import write_all
 from kvctl.bench.run_lock import is_running
-from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
+from kvctl.bench.workload import COUNTERS_MARKER, KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
 from kvctl.client import Client, GetResult
 from kvctl.client.batch_protocols import BatchClient, KeyRecord
 from kvctl.client.operations import WriteOptions
@@ -34,9 +33,9 @@ from kvctl.transfer.writes.bulk_delete import context_for_delete
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 
 _KEY = re.compile(
-    KEY_PREFIX.encode() + rb"(?P<run>[0-9a-f]{1,8})/[1-9][0-9]*/(?P<blind>b?)(0|[1-9][0-9]*)"
+    KEY_PREFIX.encode() + rb"(?P<run>[0-9a-f]{1,8})/[1-9][0-9]*/"
+    rb"(?:(?P<blind>b?)(?:0|[1-9][0-9]*)|%s)" % COUNTERS_MARKER
 )
-_RANDOM_RUN_MIN = 0x10000
 HINT_WAIT_S_MAX = 5.0
 _POLL_INTERVAL_S = 0.1
 _STATUS_TIMEOUT_S = 1.0
@@ -48,20 +47,9 @@ class CleanupClient(BatchClient, Protocol):
     def scan(self, prefix: str, *, keys_only: bool = False) -> Iterable[KeyRecord]: ...
 
 
-class Spared(Enum):
-    """The reason why a cleanup of all runs keeps the keys of one."""
-
-    RUNNING = auto()
-    AMBIGUOUS = auto()
-    """The keys are counters, and the run ID could be a number that the user chose."""
-
-
 def new_run_id() -> int:
-    """Return a random run ID by which a cleanup can recognize the run's counters."""
-    while True:
-        run = SystemRandom().randrange(_RANDOM_RUN_MIN, 2**32)
-        if not f"{run:x}".isdigit():
-            return run
+    """Return a random run ID."""
+    return SystemRandom().getrandbits(32)
 
 
 def parse_run_id(text: str) -> int:
@@ -79,13 +67,13 @@ def remove_keys(
     run: int | None = None,
     *,
     check_values: bool = False,
-    on_spared: Callable[[Spared, list[str]], None] = lambda reason, runs: None,
+    on_running: Callable[[list[str]], None] = lambda runs: None,
 ) -> int:
     """Delete the keys of one run, or of all runs if `run` is None, and return their number.
 
     Set `check_values` if the user has supplied `run`, which may then match the user's own keys.
-    `on_spared` receives the IDs of the runs whose keys are kept, once for each reason. Raise the
-    error of the first delete that failed.
+    `on_running` receives the IDs of the runs that keep their keys because they are in progress.
+    Raise the error of the first delete that failed.
     """
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
     if isinstance(client, Client):
@@ -95,28 +83,26 @@ def remove_keys(
     else:
         records = client.scan(prefix, keys_only=True)
     if run is None:
-        records = _without_spared(records, on_spared)
+        records = _without_running(records, on_running)
     options = {record.key: _delete_options(client, record) for record in records}
-    _delete(client, [key for key in options if key not in _first_keys(key)], options)
-    _delete(client, [key for key in options if key in _first_keys(key)], options)
+    _delete(client, [key for key in options if key != _marker_of(key)], options)
+    _delete(client, [key for key in options if key == _marker_of(key)], options)
     return len(options)
 
 
-def _without_spared(
-    records: Iterable[KeyRecord], on_spared: Callable[[Spared, list[str]], None]
+def _without_running(
+    records: Iterable[KeyRecord], on_running: Callable[[list[str]], None]
 ) -> Iterator[KeyRecord]:
     has_lock = cache(is_running)
-    spared: dict[Spared, set[str]] = {}
+    running = set()
     for record in records:
         run = record.text.split("/")[1]
         if has_lock(int(run, 16)):
-            spared.setdefault(Spared.RUNNING, set()).add(run)
-        elif run.isdigit() and _is_counter(record):
-            spared.setdefault(Spared.AMBIGUOUS, set()).add(run)
+            running.add(run)
         else:
             yield record
-    for reason, runs in spared.items():
-        on_spared(reason, sorted(runs))
+    if running:
+        on_running(sorted(running))
 
 
 def _wait_for_hints(client: Client) -> None:
@@ -152,7 +138,7 @@ def _delete(
 
 
 def _benchmark_records(records: Iterable[KeyRecord]) -> Iterator[KeyRecord]:
-    counters = {}
+    counters, markers = [], set()
     for record in records:
         name = _KEY.fullmatch(record.key)
         if name is None:
@@ -160,18 +146,18 @@ def _benchmark_records(records: Iterable[KeyRecord]) -> Iterator[KeyRecord]:
         if isinstance(record, GetResult) and record.type not in ("value", "counter"):
             continue
         values = [value for value in record.values or () if value is not None]
-        has_random_run = int(name["run"], 16) >= _RANDOM_RUN_MIN
         if values and all(_is_benchmark_value(name, value) for value in values):
+            if record.key == _marker_of(record.key):
+                markers.add(record.key)
             yield record
-        elif has_random_run and not name["blind"] and _is_counter(record):
-            counters[record.key] = record
-    yield from (record for key, record in counters.items() if _first_keys(key) <= counters.keys())
+        elif not name["blind"] and _is_counter(record):
+            counters.append(record)
+    yield from (record for record in counters if _marker_of(record.key) in markers)
 
 
-def _first_keys(key: bytes) -> set[bytes]:
-    """Return keys 0 and 1 of the client that owns `key`."""
-    client = key.rpartition(b"/")[0]
-    return {client + b"/0", client + b"/1"}
+def _marker_of(key: bytes) -> bytes:
+    """Return the marker key of the client that owns `key`."""
+    return key.rpartition(b"/")[0] + b"/" + COUNTERS_MARKER
 
 
 def _is_counter(record: KeyRecord) -> bool:

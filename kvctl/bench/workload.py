@@ -56,6 +56,8 @@ from kvctl_node.errors import (
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 
 KEY_PREFIX = "bench/"
+COUNTERS_MARKER = b"counters"
+"""The last part of the key that proves that a benchmark wrote the counters next to it."""
 VALUE_BYTES_MIN = 8
 PADDING = b"."
 SECONDS_MAX = 86_400
@@ -224,7 +226,9 @@ class WorkloadClient:
         self._padding = PADDING * (options.value_bytes - VALUE_BYTES_MIN)
         self._rng = Random(options.run + number)
         self._keys = [_OwnedKey(b"%s%d" % (self._prefix, index)) for index in range(options.keys)]
-        self._by_key = {owned.key: owned for owned in self._keys}
+        self._marker = self._prefix + COUNTERS_MARKER
+        self._markers = [_OwnedKey(self._marker)] if options.workload == "incr" else []
+        self._by_key = {owned.key: owned for owned in self._markers + self._keys}
         self._writes_new_keys = options.put_kind == "blind"
         self._is_linearizable = isinstance(client, _LinearizableKeys) and client.is_linearizable(
             self._prefix
@@ -245,8 +249,10 @@ class WorkloadClient:
         if not self._options.preloads:
             return
         try:
-            if error := write_all(self._by_key, self._preload_keys, retry=retry):
-                raise _preload_error(error) from error
+            for owned_keys in self._markers, self._keys:
+                keys = (owned.key for owned in owned_keys)
+                if error := write_all(keys, self._preload_keys, retry=retry):
+                    raise _preload_error(error) from error
         except KeyboardInterrupt:
             self.meter.measured.interrupted = True  # This makes `run` return immediately.
         for sample in self.meter.measured.samples:
@@ -255,7 +261,7 @@ class WorkloadClient:
     def _preload_keys(self, keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         """Write the keys, and return the failures instead of counting them as errors."""
         errors = {}
-        is_counter = self._options.workload == "incr"
+        is_counter = self._options.workload == "incr" and self._marker not in keys
 
         def on_done(pending: TimedRequest) -> None:
             if pending.error is not None:

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from kvctl.bench.cleanup import Spared, parse_run_id, remove_keys
+from kvctl.bench.cleanup import parse_run_id, remove_keys
 from kvctl.bench.interval_table import HEADER, format_interval, interval_remarks
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
@@ -225,19 +225,12 @@ def _print_summary(run: Invocation, report: BenchReport) -> None:
 
 
 def _clean_up(run: Invocation, target: str, at: DcOptions, run_id: int | None) -> None:
-    def warn(reason: Spared, runs: list[str]) -> None:
+    def warn(runs: list[str]) -> None:
         prefixes = summarize_list([f"{KEY_PREFIX}{name}/" for name in runs])
-        if reason is Spared.RUNNING:
-            run.out.warn(f"kept the keys under {prefixes}, which a running benchmark is using")
-            return
-        cleanup = run.suggest("bench", options=["--cleanup", "--run-id", runs[0]])
-        run.out.warn(
-            f"kept the counters under {prefixes}, which may be your own",
-            hint=f"if a benchmark wrote them, name its run, as in `{cleanup}`",
-        )
+        run.out.warn(f"kept the keys under {prefixes}, which a running benchmark is using")
 
     with connect(run, target, at) as client, _publishing(run, target):
-        removed = remove_keys(client, run_id, check_values=True, on_spared=warn)
+        removed = remove_keys(client, run_id, check_values=True, on_running=warn)
     if run.out.format is OutputFormat.TABLE and run.out.is_terminal:
         run.out.note(_cleanup_message(removed))
     else:

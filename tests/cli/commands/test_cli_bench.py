@@ -21,7 +21,6 @@ from kvctl.processes.client_load import parse_rows
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.cli_run import Command
-from tests.cli.shown_lines import command_words
 from tests.support.simulated_store import SimulatedStore
 from tests.unit.extensions.check_runner.memory_target import MemoryStore, MemoryTarget
 
@@ -279,17 +278,6 @@ def test_cleanup_spares_user_data_and_running_benchmarks(
     assert simulated.stored_keys() == ["bench/a1/1/1", "bench/b2/1/0"]
     [warning] = outcome.stderr.splitlines()
     assert "bench/b2/" in warning and "running" in warning
-
-
-def test_cleanup_says_how_to_delete_counters_that_may_be_the_users_own(
-    kvctl: Command, simulated: SimulatedStore
-) -> None:
-    for index in (0, 1):
-        simulated.client.increment(f"bench/20250101/1/{index}", 1)
-    outcome = kvctl("bench", "--cleanup")
-    assert outcome.text == "0\n" and "bench/20250101/" in outcome.stderr
-    [words] = command_words(outcome.stderr)
-    assert (kvctl(*words).text, simulated.stored_keys()) == ("2\n", [])
 
 
 def test_cleanup_connects_to_the_chosen_store(kvctl: Command, short_run: list[str]) -> None:

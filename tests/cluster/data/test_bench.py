@@ -61,6 +61,7 @@ def test_cleanup_deletes_only_what_a_benchmark_wrote(
     counters = (
         *("bench/runs", "bench/2025/10/0", "bench/20251017/9/30"),
         *("bench/20270103/1/0", "bench/20270103/1/1"),
+        *("bench/a1b2c3d/1/0", "bench/a1b2c3d/1/1"),
     )
     for key, value in values.items():
         client.put(key, value)
@@ -78,8 +79,7 @@ def test_cleanup_deletes_only_what_a_benchmark_wrote(
     for key in left:
         client.delete(key)
     assert (outcome.code, left) == (0, {*values, *counters})
-    assert "--cleanup --run-id 20270103`" in outcome.stderr
-    assert int(named.text) == 2
+    assert (outcome.stderr, int(named.text)) == ("", 0)
 
 
 @pytest.mark.ci

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
-from unittest.mock import MagicMock, Mock
+from unittest.mock import MagicMock
 
 import pytest
 
 from kvctl.bench import cleanup
-from kvctl.bench.cleanup import Spared, new_run_id, remove_keys
+from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.run_lock import is_running, marked_as_running
 from kvctl.bench.runner import run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl.client import Client
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl_node.errors import UnavailableError
 from tests.unit.extensions.check_runner.memory_target import MemoryTarget
 
-RUNNING, DECIMAL, FINISHED = 0xABCDE, 0x20270104, 0xFFFFF
+RUNNING, FINISHED = 0xABCDE, 0x20270104
 
 
 @pytest.fixture(autouse=True)
@@ -26,33 +29,57 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "home"
 
 
-def test_a_cleanup_spares_a_running_benchmark_and_counters_that_may_be_the_users() -> None:
+@pytest.fixture
+def driver() -> Iterator[Driver]:
     with Driver(SimulatedCluster(1, r=1, w=1, partitions=8), 0) as driver:
-        client, spared = driver.client("bench"), {}
-
-        def remaining_runs() -> set[int]:
-            return {int(record.text.split("/")[1], 16) for record in client.scan()}
-
-        for run in (RUNNING, DECIMAL, FINISHED):
-            for number in range(2):
-                client.increment(f"bench/{run:x}/1/{number}")
-        values = WorkloadOptions(keys=2, in_flight=1, run=0x123456)
-        WorkloadClient(client, values, 1, clock=driver.monotonic).preload()
-        with marked_as_running(RUNNING):
-            assert remove_keys(client, on_spared=spared.__setitem__) == 4
-            assert spared == {Spared.RUNNING: ["abcde"], Spared.AMBIGUOUS: ["20270104"]}
-            assert remove_keys(client) == 0
-            assert remaining_runs() == {RUNNING, DECIMAL}
-            assert remove_keys(client, DECIMAL, check_values=True) == 2
-        assert remove_keys(client) == 2
-        assert remaining_runs() == set()
+        yield driver
 
 
-def test_a_new_run_id_cannot_be_mistaken_for_a_number(monkeypatch: pytest.MonkeyPatch) -> None:
-    randrange = Mock(side_effect=[DECIMAL, FINISHED])
-    monkeypatch.setattr(cleanup.SystemRandom, "randrange", randrange)
-    assert new_run_id() == FINISHED
-    randrange.assert_called_with(0x10000, 0x1_0000_0000)  # It has five to eight digits.
+def preload_counters(driver: Driver, client: Client, run: int) -> None:
+    options = WorkloadOptions(workload="incr", keys=2, in_flight=1, run=run)
+    WorkloadClient(client, options, 1, clock=driver.monotonic).preload()
+
+
+def test_a_cleanup_spares_a_running_benchmark(driver: Driver) -> None:
+    client, running = driver.client("bench"), []
+    for run in RUNNING, FINISHED:
+        preload_counters(driver, client, run)
+    with marked_as_running(RUNNING):
+        assert remove_keys(client, on_running=running.append) == 3
+    assert running == [["abcde"]]
+    assert {record.text.split("/")[1] for record in client.scan()} == {"abcde"}
+    assert remove_keys(client, on_running=running.append) == 3
+    assert (len(running), list(client.scan())) == (1, [])
+
+
+@pytest.mark.parametrize("run", [None, FINISHED, 0xA1B2C3D])
+def test_a_cleanup_spares_counters_that_only_look_like_a_benchmarks(
+    driver: Driver, run: int | None
+) -> None:
+    client = driver.client("bench")
+    mine = {f"bench/{name}/{index}" for name in ("a1b2c3d/1", "20270104/2") for index in (0, 1)}
+    mine |= {"bench/20270104/2/counters", "bench/20270104/1/b0"}
+    for key in mine:
+        client.increment(key)
+    preload_counters(driver, client, FINISHED)
+    assert remove_keys(client, run, check_values=True) == (0 if run == 0xA1B2C3D else 3)
+    assert {record.text for record in client.scan()} >= mine
+
+
+def test_a_cleanup_that_fails_halfway_can_be_repeated(
+    driver: Driver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = driver.client("bench")
+    preload_counters(driver, client, FINISHED)
+
+    def fail_for_one_counter(keys, write):
+        write([key for key in keys if not key.endswith(b"/0")])
+        return UnavailableError("no quorum")
+
+    with monkeypatch.context() as patch, pytest.raises(UnavailableError):
+        patch.setattr(cleanup, "write_all", fail_for_one_counter)
+        remove_keys(client)
+    assert remove_keys(client) == 2
 
 
 def test_a_run_ends_normally_if_its_lock_file_has_been_deleted(home: Path) -> None:
