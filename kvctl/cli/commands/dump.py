@@ -76,7 +76,7 @@ def dump(
     ):
         store = cast("StoreClient", client) if target else None
         if store is not None:
-            _require_one_database(run, store.target.other_databases())
+            _require_one_database(store.target.other_databases())
         pages: Iterator[Sequence[KeyRecord]] = filter(
             _has_records, pages_of(client.scan(prefix, r=r))
         )
@@ -112,13 +112,9 @@ def _has_records(page: Sequence[KeyRecord]) -> bool:
     return any(result.found for result in page)
 
 
-def _require_one_database(run: Invocation, key_counts: dict[str, int] | None) -> None:
+def _require_one_database(key_counts: dict[str, int]) -> None:
     """Raise `InvalidRequestError` if the URL names no database, and others than 0 have keys."""
-    if key_counts is None:
-        run.out.note(
-            "exporting only database 0; without INFO, kvctl cannot tell if others have keys"
-        )
-    elif key_counts:
+    if key_counts:
         others = (
             f"database {name} has {pluralize(count, 'key')}" for name, count in key_counts.items()
         )

@@ -110,8 +110,6 @@ def watch(
     directory, config = run.builtin().open()
     if not exact:
         run.reject_pattern("watch", prefix)
-    if run.options.timeout is not None and for_ is None:
-        run.out.note("--timeout limits each read of a value; use --for DURATION to end the watch")
     keys = _KeyFilter(prefix.decode("utf-8", "replace"), exact)
     with ExitStack() as stack:
         try:

@@ -32,8 +32,8 @@ from kvctl.client.client import Client
 from kvctl.client.clock import monotonic
 from kvctl.client.request import PendingGet, PendingPut
 from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.errors import OutputError
 from kvctl.processes.polling import poll
-from kvctl.terminal.streams import print_error
 from kvctl_node.protocol.client_messages import TRACED, ClientPut, GetDone, PutDone
 from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind, encode_trace
 from kvctl_node.protocol.request_facts import EXPLAIN, ExplainRequest, RequestFacts
@@ -135,8 +135,8 @@ def trace(
 ) -> Iterator[RequestTrace]:
     """Trace the request that the client makes inside the `with` block, and append it to `file`.
 
-    Raises `OSError` before the request if the file cannot be opened. A later write failure is only
-    a warning, because the request has already been made.
+    Raises `OSError` before the request if the file cannot be opened, and `OutputError` if the
+    trace of a successful request cannot be written. A failed request raises its own error.
     """
     assert isinstance(client, Client)  # Only the built-in engine has `Capability.TRACING`.
     trace_file = _open(file) if file else nullcontext()
@@ -147,9 +147,11 @@ def trace(
         try:
             yield request
         finally:
-            if output is not None and (spans := request.spans(wait=True)):
-                _write(output, spans, config.name)
+            spans = request.spans(wait=True) if output is not None else ()
+            problem = _write(output, spans, config.name) if output is not None and spans else ""
             request.release()
+        if problem:
+            raise OutputError(f"the request succeeded, but its trace cannot be written: {problem}")
 
 
 def _open(file: Path) -> BinaryIO:
@@ -157,14 +159,16 @@ def _open(file: Path) -> BinaryIO:
     return os.fdopen(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab", 0)
 
 
-def _write(output: BinaryIO, spans: Sequence[Span], cluster: str) -> None:
+def _write(output: BinaryIO, spans: Sequence[Span], cluster: str) -> str:
+    """Append the trace. Return the reason if that fails, or else an empty string."""
     resource: dict[str, AttributeValue] = {"service.namespace": cluster, "kvctl.clock": _CLOCK}
     epoch_ns = time.time_ns() - time.monotonic_ns()
     trace = encode_trace(secrets.token_hex(16), spans, resource, epoch_ns=epoch_ns)
     try:
         output.write(trace + b"\n")
     except OSError as error:
-        print_error(f"warning: cannot write the trace: {error.strerror}")
+        return error.strerror or str(error)
+    return ""
 
 
 def assemble_trace(root: Span, reported: Sequence[Span]) -> list[Span]:

@@ -9,12 +9,14 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import psutil
+from redis import Redis
 from redis.exceptions import MovedError, ResponseError
 
 from kvctl.extensions.check.guarantees import Guarantee
@@ -46,6 +48,8 @@ if ARGV[2] == '' then redis.call('DEL', KEYS[1]) else redis.call('SET', KEYS[1],
 return 1
 """
 """An atomic compare-and-set script. An empty string means no value; workloads never write one."""
+_PROBED_DATABASES_MAX = 1024
+"""The limit for a proxy that accepts any `SELECT`. Redis has 16 databases by default."""
 
 
 class RedisTarget(ExternalTarget):
@@ -73,14 +77,14 @@ class RedisTarget(ExternalTarget):
     def open_store(self) -> Store:
         return RedisStore(self._url, is_cluster=self._is_cluster)
 
-    def other_databases(self) -> dict[str, int] | None:
+    def other_databases(self) -> dict[str, int]:
         if self._url.database or self._is_cluster:
             return {}
         with connect(self._url.servers[0], self._url) as client:
             # kvctl's gateway would count all its keys before it answered `INFO keyspace`.
             info = optional_info(client, "default")
-        if info is None:
-            return None
+            if info is None:
+                return _probe_databases(client)
         return {
             name.removeprefix("db"): counts["keys"]
             for name, counts in info.items()
@@ -263,3 +267,20 @@ class RedisStore(Store):
             if writes and is_indeterminate(error):
                 raise IndeterminateError(redact(error, self._url)) from error
             raise unavailable_error("request failed", error, self._url) from error
+
+
+def _probe_databases(client: Redis) -> dict[str, int]:
+    """Count the keys of each database but 0 without `INFO`, which `-@dangerous` denies.
+
+    The search ends at the first database that does not exist, or that the user may not read.
+    """
+    key_counts = {}
+    with suppress(ResponseError):
+        for number in range(1, _PROBED_DATABASES_MAX):
+            commands = client.pipeline(transaction=False)  # It uses one connection for both.
+            commands.select(number)
+            commands.dbsize()
+            _, keys = commands.execute()
+            if keys:
+                key_counts[str(number)] = keys
+    return key_counts

@@ -90,11 +90,8 @@ class Target(ABC):
         """
         return ()
 
-    def other_databases(self) -> dict[str, int] | None:
-        """Return the number of keys in each other database, if the URL did not select one.
-
-        Return None if the store does not reveal them to this user.
-        """
+    def other_databases(self) -> dict[str, int]:
+        """Return the key count of each other database in reach, if the URL did not select one."""
         return {}
 
     def require_monitoring(self) -> None:  # noqa: B027 - most need no further permission

@@ -86,7 +86,8 @@ def test_trace_write_failure_does_not_hide_the_request_outcome(
     kvctl: Command, tmp_path: Path
 ) -> None:
     outcome = kvctl("put", "untraced", "x", "--trace", str(FULL_DEVICE))
-    assert outcome.code == 0 and "warning: cannot write the trace" in outcome.stderr
+    assert outcome.code == 74 and "the request succeeded, but its trace" in outcome.stderr
+    assert kvctl("put", "untraced", "y", "-w", "9", "--trace", str(FULL_DEVICE)).code == 2
     for file, code in ((tmp_path / "no" / "file", 74), ("-", 2)):
         assert kvctl("put", "untraced", "y", "--trace", str(file)).code == code
     assert kvctl("get", "untraced").text == "x", "the other puts should not have been sent"

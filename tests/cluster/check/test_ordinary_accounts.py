@@ -95,11 +95,19 @@ def test_a_missing_redis_permission_is_named(redis_user, command):
 
 
 @needs_redis
-def test_dump_says_so_if_it_cannot_see_the_other_databases(command, tmp_path):
+def test_dump_finds_other_databases_without_info(command, tmp_path):
     with redis_server(tmp_path / "redis") as url:
-        reader = add_redis_user(url, parse_url(url).servers, "reader", DUMP)
-        assert "database 0" in command("dump", "--target", reader).stderr
-        assert "database 0" not in command("dump", "--target", f"{reader}/0").stderr
+        servers = parse_url(url).servers
+        user = add_redis_user(url, servers, "user", "+@all -@dangerous")
+        reader = add_redis_user(url, servers, "reader", DUMP)
+        assert command("dump", "--target", user).code == 0
+        for database in 1, 15:
+            command("load", "--target", f"{url}/{database}", stdin=b'{"key": "k", "value": "1"}')
+        refused = command("dump", "--target", user)
+        assert refused.code == ExitCode.USAGE
+        assert "database 1 has 1 key, database 15 has 1 key" in refused.stderr
+        assert command("dump", "--target", f"{user}/0").code == 0
+        assert command("dump", "--target", reader).code == 0, "it can read only database 0"
         assert_denied(command("load", "--target", f"{reader}/1", stdin=INPUT))
 
 
