@@ -44,7 +44,12 @@ import pytest
 
 import kvctl
 from kvctl.extensions.pytest_plugin import assert_rewriting, factories, options  # noqa: F401
-from kvctl.extensions.pytest_plugin.factories import CLUSTER_FIXTURES, RUNNING, SHARED
+from kvctl.extensions.pytest_plugin.factories import (
+    CLUSTER_FIXTURES,
+    NAMED_CLUSTERS,
+    RUNNING,
+    SHARED,
+)
 from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
 from kvctl.extensions.pytest_plugin.simulation_report import SimulationReport
@@ -85,9 +90,17 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
-    """Provide the test's cluster before its other fixtures, which may connect to it."""
-    item.config.stash[_USES].begin_test()
+    """Provide the test's cluster before its other fixtures, which may connect to it.
+
+    A named cluster waits for its turn, because an earlier fixture may set `KVCTL_HOME`. Otherwise,
+    the reset would erase the user's own cluster of that name.
+    """
+    uses = item.config.stash[_USES]
+    uses.begin_test()
     if not isinstance(item, pytest.Function) or not (name := _declared_cluster_fixture(item)):
+        return (yield)
+    if cluster_name := _named_cluster_of(item, name):
+        uses.selection.select_name(cluster_name)
         return (yield)
     declared = item.fixturenames
     item.fixturenames = [name, *declared]  # pytest sets them up in this order.
@@ -247,6 +260,14 @@ def _declared_cluster_fixture(item: pytest.Item) -> str | None:
             if provider := _cluster_fixture_of(definition):
                 return provider
     return None
+
+
+def _named_cluster_of(item: pytest.Item, fixture: str) -> str | None:
+    """Return the name of a fixture's cluster, if its location depends on `KVCTL_HOME`."""
+    # A client fixture does not declare its cluster fixture, so the test's definitions may lack it.
+    node: Any = item if pytest.version_tuple >= (8, 1) else item.nodeid
+    definitions = item.session._fixturemanager.getfixturedefs(fixture, node)
+    return NAMED_CLUSTERS.get(definitions[-1].func) if definitions else None
 
 
 def _cluster_fixture_of(fixture: pytest.FixtureDef[Any]) -> str | None:

@@ -36,6 +36,8 @@ SHARED = pytest.StashKey[SharedClusters]()
 CLUSTER_FIXTURES: dict[Callable[..., object], str | None] = {}
 """Maps each fixture function from a factory to the name of the fixture that provides its cluster,
 or to None if the function provides the cluster itself."""
+NAMED_CLUSTERS: dict[Callable[..., object], str] = {}
+"""Maps each fixture function that looks for a cluster in `KVCTL_HOME` to that cluster's name."""
 
 
 def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Cluster]]:
@@ -71,6 +73,8 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
             same_name.remove(cluster)
 
     CLUSTER_FIXTURES[shared_cluster] = None
+    if options.get("name") and not options.get("home"):
+        NAMED_CLUSTERS[shared_cluster] = options["name"]
     return pytest.fixture(scope="session")(shared_cluster)
 
 

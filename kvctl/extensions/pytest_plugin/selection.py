@@ -23,10 +23,17 @@ class Selection:
 
     def select(self, cluster: Cluster) -> None:
         """Point the variables at `cluster`, unless the test has already obtained another."""
-        if not self._selected:
-            self._selected = {"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name}
-            self._outside = {name: os.environ.get(name) for name in self._selected}
-            os.environ.update(self._selected)
+        if "KVCTL_HOME" not in self._selected:
+            self._set({"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name})
+
+    def select_name(self, name: str) -> None:
+        """Select a cluster whose home is not known yet, so that no fixture reaches another one."""
+        self._set({"KVCTL_CLUSTER": name})
+
+    def _set(self, variables: dict[str, str]) -> None:
+        self._outside = {name: os.environ.get(name) for name in variables} | self._outside
+        self._selected = variables
+        os.environ.update(variables)
 
     def end_test(self) -> None:
         """Restore the variables, except those that a fixture's teardown has already restored."""

@@ -176,6 +176,34 @@ class TestOwnHome:
 def test_no_cluster_afterward(untouched):
     pass
 """
+NAMED = """
+import os
+import kvctl, pytest
+from kvctl.extensions.pytest_plugin import factories
+
+named_proc = factories.kvctl_proc(name="shop", nodes=1)
+named_client = factories.kvctl_client("named_proc")
+
+@pytest.fixture(scope="session", autouse=True)
+def own_home():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KVCTL_HOME", os.environ["OWN_HOME"])
+        yield
+
+@pytest.fixture
+def early_selection():
+    return os.environ["KVCTL_CLUSTER"]
+
+def test_named(early_selection, named_client):
+    assert early_selection == "shop"
+    with kvctl.connect() as client:
+        client.put("real", "test")
+    assert named_client.get("real").value == b"test"
+
+def test_no_cluster():
+    assert os.environ["KVCTL_HOME"] == os.environ["OWN_HOME"]
+    assert "KVCTL_CLUSTER" not in os.environ
+"""
 
 
 @pytest.fixture
@@ -200,6 +228,25 @@ def test_an_application_reaches_the_test_cluster_and_not_the_everyday_one(
                 assert [(found.key, found.value) for found in client.scan()] == [(b"real", b"data")]
         finally:
             everyday.down(purge=True)
+    assert code == 0, output
+
+
+@pytest.mark.slow
+def test_a_named_cluster_is_in_the_home_that_an_earlier_fixture_sets(
+    project: Project, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project.write("tests/test_app.py", NAMED)
+    monkeypatch.setenv("OWN_HOME", str(tmp_path / "own"))
+    with kvctl.Cluster(name="shop", home=tmp_path / "home", nodes=1) as everyday:
+        try:
+            with everyday.client() as client:
+                client.put("real", "data")
+                code, output = project.pytest()
+                assert client.get("real").value == b"data"
+        finally:
+            everyday.down(purge=True)
+            if (tmp_path / "own").exists():
+                kvctl.Cluster(name="shop", home=tmp_path / "own").down(purge=True)
     assert code == 0, output
 
 
