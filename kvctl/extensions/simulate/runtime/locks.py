@@ -184,7 +184,10 @@ def _reject_sharing(actor: Actor, holder: int, caller: FrameType) -> None:
             f"{actor.task.name} waited for another function's lock at {locate_caller()}, "
             "but separate processes would not share that lock"
         )
-        hint = "create a lock in each function; to test threads, start them in one function"
+        hint = (
+            "create a lock in each function, or replace a global one with "
+            "`contextlib.nullcontext()` in the test; to test threads, start them in one function"
+        )
         actor.abort(SimulationError(message, hint=hint))
 
 
