@@ -142,7 +142,9 @@ def pytest_fixture_setup(
     with uses.setting_up(fixturedef, request), uses.selection.setting_up(request):
         value = yield
     shared.end_fixture(request)
-    if _cluster_fixture_of(fixturedef) == fixturedef.argname:
+    is_provider = _cluster_fixture_of(fixturedef) == fixturedef.argname
+    # `--setup-plan` provides no value, and a project may override the fixture with a mock.
+    if is_provider and issubclass(type(value), kvctl.Cluster):
         uses.provide(fixturedef, request, cast("Cluster", value))
     return value
 

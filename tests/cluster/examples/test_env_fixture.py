@@ -176,6 +176,17 @@ class TestOwnHome:
 def test_no_cluster_afterward(untouched):
     pass
 """
+MOCKED = """
+from unittest.mock import Mock
+import kvctl, pytest
+
+@pytest.fixture
+def kvctl_cluster():
+    return Mock(spec=kvctl.Cluster)
+
+def test_mocked(kvctl_cluster, untouched):
+    pass
+"""
 NAMED = """
 import os
 import kvctl, pytest
@@ -247,6 +258,16 @@ def test_a_named_cluster_is_in_the_home_that_an_earlier_fixture_sets(
             everyday.down(purge=True)
             if (tmp_path / "own").exists():
                 kvctl.Cluster(name="shop", home=tmp_path / "own").down(purge=True)
+    assert code == 0, output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("--setup-plan",)])
+def test_a_fixture_without_a_real_cluster_selects_nothing(
+    project: Project, options: tuple[str, ...]
+) -> None:
+    project.write("tests/test_app.py", MOCKED)
+    code, output = project.pytest(*options)
     assert code == 0, output
 
 
