@@ -52,6 +52,11 @@ class RequestsInFlight:
         if request is not None:
             self.step(request, now, request.on_reply, sender, message)
 
+    def is_unanswered(self, request_id: int) -> bool:
+        """Return whether a request with this ID is in flight, and has not responded yet."""
+        request = self.coordinated.get(request_id)
+        return request is not None and not request.answered
+
     def on_tick(self, now: Instant) -> None:
         """Notify the requests whose deadline has passed."""
         now_ms, deadlines = int(now.monotonic_s * 1000), self._deadlines

@@ -17,6 +17,7 @@ A node runs in *turns* (event loop iterations), each with these steps:
 
 Supporting modules:
 
+* `group_commit`: lets concurrent writes share a commit, and keeps responses from waiting for it.
 * `fd_limits`: raises the limit on open files at startup.
 * `deleted_directory_check`: stops a node whose directory was deleted or moved.
 * `slow_motion_lease`: keeps the node in slow motion while a dashboard renews the lease.

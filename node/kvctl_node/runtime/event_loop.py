@@ -6,7 +6,8 @@
 
 Turns exist for batching, because a commit or a frame costs much more than a message. Under load,
 many messages are waiting when a turn begins, and they share one commit and one frame per
-destination. On an idle node, a turn handles a single message without delay.
+destination. On an idle node, a turn handles a single message without delay. While commits are slow
+and writes are concurrent, `group_commit` makes the turns larger.
 
 Invariant: nothing is sent until everything that the turn stored is durable. A failed commit rolls
 back the storage but not the core, so the process exits without sending anything. No peer or client
@@ -22,8 +23,15 @@ import time
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import mark_clean_stop
-from kvctl_node.ports import Clock, StorageEngine
+from kvctl_node.ports import Arrivals, Clock, StorageEngine
 from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.runtime.group_commit import (
+    BACKLOG_MAX_S,
+    GroupCommit,
+    count_write_frames,
+    join,
+    split_off_acks,
+)
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.process_stats import resident_bytes
 from kvctl_node.runtime.python_gc import GcScheduler
@@ -61,6 +69,7 @@ class EventLoop:
         self._event_log = event_log
         self._clock = clock
         self._gc_scheduler = GcScheduler()
+        self._group_commit = GroupCommit()
         self._started = self._turn_started = clock.now()
 
     def run(self, stop: StopSignal) -> None:
@@ -89,20 +98,43 @@ class EventLoop:
         self.turn(0)
 
     def turn(self, timeout_ms: int) -> bool:
-        """Run one turn, waiting up to `timeout_ms` for input. Return False if none arrived.
+        """Wait up to `timeout_ms` for input, and run a turn. Return False if none arrived."""
+        arrivals = self._transport.receive(timeout_ms)
+        if self._group_commit.wait_s and self._may_regroup(arrivals):
+            arrivals = self._gather_writes(arrivals)
+        self._run_turn(arrivals)
+        return any(arrivals)
+
+    def _may_regroup(self, arrivals: Arrivals) -> bool:
+        """Return whether the input has writes, and nothing that must be handled first."""
+        backlog_s = self._clock.monotonic_s() - self._turn_started.monotonic_s
+        return backlog_s < BACKLOG_MAX_S and not arrivals.links and count_write_frames(arrivals) > 0
+
+    def _gather_writes(self, arrivals: Arrivals) -> Arrivals:
+        """Handle the awaited acknowledgments, wait, and return the rest with any new input."""
+        acks, rest = split_off_acks(arrivals, self._core.parts.requests.in_flight.is_unanswered)
+        if acks.frames:
+            self._run_turn(acks)
+            # `run` and `wait_ms` see only whether the last turn has polled the timers.
+            self._core.timers.poll_requested |= self._core.timers.has_polled
+        time.sleep(self._group_commit.wait_s)
+        return join(rest, self._transport.receive(0))
+
+    def _run_turn(self, arrivals: Arrivals) -> None:
+        """Handle the input, commit, and send.
 
         Events are written before responses are sent, so a client that has a response can always
         find the events that led to it.
         """
-        core, outbox = self._core, self._core.outbox
-        arrivals = self._transport.receive(timeout_ms)
+        core, outbox, storage = self._core, self._core.outbox, self._storage
         self._turn_started = self._clock.now()
+        earlier_commits_s = storage.commit_durations_s
         try:
             now = core.turn(arrivals, self._turn_started)
             if core.tracer.active:
-                core.tracer.commit(now, self._storage.commit, self._clock.now)
+                core.tracer.commit(now, storage.commit, self._clock.now)
             else:
-                self._storage.commit()
+                storage.commit()
         except StorageError:
             outbox.clear()
             raise
@@ -115,11 +147,15 @@ class EventLoop:
         if outbox.to_peers or outbox.to_clients:
             self._transport.send(outbox)
         outbox.clear()
+        if (commits_s := storage.commit_durations_s) != earlier_commits_s:
+            turn_s = self._clock.monotonic_s() - self._turn_started.monotonic_s
+            self._group_commit.on_commit(
+                arrivals, handling_s=turn_s - commits_s[-1], commit_s=min(commits_s)
+            )
         if core.timers.has_polled:
             # If maintenance has work left, the next turn starts immediately and continues it.
-            core.timers.poll_requested = self._storage.maintain()
+            core.timers.poll_requested = storage.maintain()
         self.turns += 1
-        return any(arrivals)
 
     def finish(self) -> None:
         """Drain the node, close its sockets, and record a clean shutdown."""

@@ -159,6 +159,7 @@ class FakeStorage:
         self.fail = False
         self.housekeeping_waits = False
         self.meta: dict[str, bytes] = {}
+        self.commit_durations_s = (0.0, 0.0)
 
     def commit(self) -> None:
         self.trace.append("commit")
