@@ -10,6 +10,7 @@ from kvctl.cli.render.explain import explain_ring
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Columns, Table
+from kvctl.text.node_names import natural_order
 from kvctl.text.plural import pluralize
 
 
@@ -44,7 +45,9 @@ def ring(run: Invocation, *, keyspace: Keyspace = None, explain: Explain = False
         title = f"keyspace {document.keyspace}, {title}"
     if config.replicas:
         title += f" ({', '.join(f'{dc}: {n}' for dc, n in config.replicas.items())})"
-    run.out.result(document, Table.from_items(document.owners, columns, title), document.owners)
+    dcs = config.centers
+    rows = sorted(document.owners, key=lambda row: (dcs.get(row.node, ""), natural_order(row.node)))
+    run.out.result(document, Table.from_items(rows, columns, title), document.owners)
     warn_of_unavailable_keyspaces(run)
     if explain:
         run.out.explain(explain_ring(document, n, list(describe_capacity_limits(config))))

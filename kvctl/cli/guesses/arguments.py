@@ -57,6 +57,7 @@ def hint_for_extra_argument(
         (node_hint if is_node else "")
         or _hint_for_other_command(command, words[0], parameters)
         or (_hint_for_node(command, parameters, word) if is_node else "")
+        or _hint_for_fault(command, word)
         or _hint_for_cluster(command, word)
         or _hint_for_option_name(command, parameters, word)
         or _hint_for_option_value(parameters, word)
@@ -126,6 +127,12 @@ def _hint_for_node(command: str, parameters: Sequence[Parameter], node: str) -> 
         if option.completer is known_nodes:
             return f"did you mean {shell_join(str(option), node)}?"
     return hint_for_one_node(command, node) if shows_cluster(command) else ""
+
+
+def _hint_for_fault(command: str, word: str) -> str:
+    if command == "faults" and re.fullmatch(r"f\d+", word):
+        return f"`kvctl faults` lists all faults; to remove one, run `kvctl heal {word}`"
+    return ""
 
 
 def _hint_for_cluster(command: str, word: str) -> str:

@@ -13,7 +13,7 @@ from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.errors import ClusterUnreachableError
 from kvctl.terminal.output import escape_line
-from kvctl_node.config import QuorumConfig
+from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.topology.cluster_map import Phase
 from tests.cli.cli_run import Command
 from tests.cli.hostile_keys import ESCAPES, NEW_LINE, assert_harmless
@@ -131,3 +131,11 @@ def test_status_shows_the_quorums_of_the_default_level(
     assert f"N=5 {sizes}" in kvctl("status", "-c", "far", "-o", "table").text
     document = kvctl("status", "-c", "far", "-o", "json").document
     assert (document["level"], document["quorum"]["r"]) == (level, 3)
+
+
+def test_the_ring_table_lists_n2_before_n10(kvctl: Command) -> None:
+    directory = make_cluster("large")
+    nodes = tuple(NodeSpec(f"n{number}", client_port=7000 + number) for number in range(1, 12))
+    directory.save(replace(directory.load(), nodes=nodes))
+    rows = kvctl("-c", "large", "ring").text.splitlines()
+    assert [row.split()[0] for row in rows] == [f"n{number}" for number in range(1, 12)]

@@ -216,6 +216,7 @@ status show                 omit 'show': run `kvctl status`
 status k                    ...`kvctl where k` or `kvctl inspect k`
 ring nodes                  omit the word 'nodes'; see `kvctl ring --help`
 ring key                    omit the word 'key'; see `kvctl ring --help`
+faults f1                   `kvctl faults` lists all faults; to remove one, run `kvctl heal f1`
 faults list                 omit 'list': run `kvctl faults`
 faults add                  omit the word 'add'; see `kvctl faults --help`
 flush show                  use one of: n1, n2, n3, n4, n5
