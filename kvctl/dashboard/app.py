@@ -25,7 +25,12 @@ from textual.widgets import ContentSwitcher
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.action import Action
-from kvctl.dashboard.actions.controller import ActionRunner, EngineActionRunner, ReplayActionRunner
+from kvctl.dashboard.actions.controller import (
+    ActionRunner,
+    EngineActionRunner,
+    ReplayActionRunner,
+    notify_read_only,
+)
 from kvctl.dashboard.actions.example_conflict import create_conflict
 from kvctl.dashboard.actions.members import capacity_prompt
 from kvctl.dashboard.actions.shortcuts import Shortcuts
@@ -526,11 +531,15 @@ class KvctlApp(TerminalApp):
             self.push_screen(EndDemoDialog(), lambda confirmed: self.exit() if confirmed else None)
 
     def action_interrupt(self) -> None:
-        """Copy the selected text, or else quit from any screen. The cluster keeps running."""
+        """Copy the selected text, or else quit, except from an editor or in a browser."""
         if any(table.marked_rows for table in self.screen.query(FixedTable)):
             self.action_copy_rows()
         elif getattr(self.focused, "selected_text", "") or self.screen.get_selected_text():
             raise SkipAction
+        elif isinstance(self.screen, Dialog) and self.screen.protect_draft():
+            return
+        elif self.is_web:
+            self.status.show("nothing is selected to copy", DIM, "press q to quit")
         else:
             self.exit()
 
@@ -542,7 +551,10 @@ class KvctlApp(TerminalApp):
 
     def action_suggest_key(self, key: str, purpose: str) -> None:
         """Name the key that the user probably meant."""
-        self.status.show(f"press {key} to {purpose}", DIM)
+        if self.actions.is_read_only:  # All of these keys change the cluster.
+            notify_read_only(self.status, self.monitor)
+        else:
+            self.status.show(f"press {key} to {purpose}", DIM)
 
     def action_tell_of_k(self) -> None:
         """Show a one-time notice that `k` moves the cursor up and that `K` kills a node."""

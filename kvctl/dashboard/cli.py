@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from msgspec import Struct
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.error_handler import redact_url
+from kvctl.cli.error_handler import hint_with_cluster, redact_url
 from kvctl.cli.options import Keyspace, Theme, check_mutually_exclusive
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
@@ -40,7 +40,7 @@ from kvctl.paths import cluster_directory, home_directory
 from kvctl.paths.selection import is_temporary_home
 from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.storage.disk.durable_file import create_private
 
 if TYPE_CHECKING:
@@ -95,6 +95,7 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
       kvctl dashboard --replay monday.kvrec    replay it; the arrow keys seek
       kvctl dashboard --replay monday.kvrec --cast monday.cast
       kvctl dashboard --web                    view it in a local browser
+      kvctl dashboard --web --writable         control it from there too
     """
     check_mutually_exclusive(
         record=look.record, replay=look.replay, web=look.web and not look.replay
@@ -122,25 +123,55 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
         keyspace=look.keyspace,
     )
     if look.web:
-        title = f"kvctl dashboard: {look.replay or cluster}"
-        try:
-            serve(command, port=look.port or DEFAULT_PORT, title=title, announce=run.out.note)
-        finally:
-            report = _exit_report(run, cluster)
-            report.warn(report.take_saved())
+        _serve(run, look, command, cluster)
     elif look.replay is not None and look.cast is not None:
         _export_cast(run, command, look.replay, look.cast)
     return ExitCode.DONE
 
 
+def _serve(run: Invocation, options: DashboardOptions, command: str, cluster: str) -> None:
+    """Serve `command` to browsers, then print the warnings that no tab has shown."""
+    title = f"kvctl dashboard: {options.replay or cluster}"
+
+    def check() -> None:
+        if options.replay is not None:
+            read_recording(options.replay)
+            return
+        try:
+            with closing(open_engine(EngineOptions(cluster))) as engine:
+                _check_cluster(engine, options.keyspace)
+        except StoreError as error:
+            error.hint = hint_with_cluster(error.hint, cluster)
+            raise
+
+    def announce(url: str) -> None:
+        run.out.note(f"serving {title} at {url} (press Ctrl+C to stop)")
+        if not (options.writable or options.read_only or options.replay):
+            run.out.note("the dashboard is read-only; add --writable to allow changes")
+
+    check()
+    try:
+        serve(
+            command, port=options.port or DEFAULT_PORT, title=title, check=check, announce=announce
+        )
+    finally:
+        report = _exit_report(run, cluster)
+        report.warn(report.take_saved())
+
+
+def _check_cluster(engine: Engine, keyspace: str | None) -> str:
+    """Return the name of the engine's cluster. Raise `StoreError` if it cannot be opened."""
+    if keyspace is not None:
+        engine.inspect_keyspace(keyspace)
+        engine.status(timeout_s=STATUS_TIMEOUT_S)  # rejects an unknown keyspace
+    return engine.config.name
+
+
 def _cluster_name(run: Invocation, keyspace: str | None) -> str:
     """Return the selected cluster's name or URL. Raise `StoreError` if it cannot be opened."""
     with closing(run.engine) as engine:
-        if keyspace is not None:
-            engine.inspect_keyspace(keyspace)
-            engine.status(timeout_s=STATUS_TIMEOUT_S)  # rejects an unknown keyspace
-        has_events = Capability.EVENTS in engine.capabilities
-        return run.builtin().open()[0].name if has_events else engine.config.name
+        name = _check_cluster(engine, keyspace)
+        return run.builtin().open()[0].name if Capability.EVENTS in engine.capabilities else name
 
 
 def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:

@@ -56,7 +56,7 @@ class DashboardInterpreter:
 
     def usages(self) -> Sequence[tuple[str, str]]:
         """Return the usage line and summary of each command that can be typed."""
-        return usages(self._engine)
+        return usages(self._engine, read_only=self._actions.is_read_only)
 
     def complete(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""

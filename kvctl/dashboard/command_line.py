@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_typed
-from kvctl.dashboard.actions.syntax import other_cluster_error, shell_only_error
+from kvctl.dashboard.actions.syntax import other_cluster_error, reject_arguments, shell_only_error
 from kvctl.text.shell_script import split_command_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
@@ -38,6 +38,7 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
     if name == "key" and arguments:
         name = "inspect"
     if name in pages and not (name in COMMANDS and arguments):
+        reject_arguments(name, arguments)
         return f"app.show_page('{name}')"
     if name in SHELL_ONLY_COMMANDS:
         raise shell_only_error(name, words, view.cluster)

@@ -86,6 +86,8 @@ _NEEDS = {
 """The capability behind each key's action that some engine may lack."""
 _NEEDS_ENGINE = ("browse", "link", "traffic", "slow_motion", "add_samples")
 """The actions that the lab and a replay lack."""
+_SAVES_FILES = ("export_screen", "export")
+"""The actions that a dashboard in a browser lacks."""
 _LIKELY_GUESSES = (
     ("x", "X (uppercase)", "partition the network"),
     ("u", "U (uppercase)", "undo the last change"),
@@ -124,13 +126,20 @@ def is_supported(key: Key, engine: Engine | None) -> bool:
     return key.action not in _NEEDS or _NEEDS[key.action] in engine.capabilities
 
 
+def is_permitted(key: Key, *, can_act: bool, is_web: bool) -> bool:
+    """Return False for a key that a read-only dashboard, or one in a browser, can only refuse."""
+    return (can_act or not key.modifies_cluster) and not (is_web and key.action in _SAVES_FILES)
+
+
 def global_footer_keys(*, can_act: bool, names: Sequence[str] = FOOTER_KEYS) -> tuple[Key, ...]:
     """Return the keys that the footer lists on every page."""
     by_name = {key.name: key for key in GLOBAL_KEYS}
     return tuple(by_name[name] for name in names if can_act or not by_name[name].modifies_cluster)
 
 
-def active_keys(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[Key, ...]:
+def active_keys(
+    page: Page, *, can_act: bool, is_replay: bool = False, is_web: bool = False
+) -> tuple[Key, ...]:
     """Return the footer keys specific to `page`: replay keys, its own keys and the menu.
 
     In a list of nodes, the menu has every action, so it comes before the page's own keys.
@@ -141,6 +150,7 @@ def active_keys(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[
         keys = (*REPLAY_KEYS, *keys)
     active: dict[str, Key] = {}
     for key in keys:
-        if key.label and key.name not in FOOTER_KEYS and (can_act or not key.modifies_cluster):
+        is_listed = key.label and key.name not in FOOTER_KEYS
+        if is_listed and is_permitted(key, can_act=can_act, is_web=is_web):
             active.setdefault(key.name, key)
     return tuple(active.values())

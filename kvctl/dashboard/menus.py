@@ -14,7 +14,7 @@ from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
 from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
 from kvctl.dashboard.dialogs.symbols import symbol_lines
 from kvctl.dashboard.feeds.base import FeedKind
-from kvctl.dashboard.keymap import is_supported
+from kvctl.dashboard.keymap import is_permitted, is_supported
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages import is_available
 from kvctl.dashboard.render_context import RenderContext
@@ -93,13 +93,15 @@ class Menus:
             ),
             is_offered=self._is_offered,
             is_replay=context is not None and context.kind is FeedKind.REPLAY,
+            is_web=self._app.is_web,
             pages=pages,
             commands=self._interpreter.usages(),
         )
         self._app.push_screen(HelpDialog(text), follow)
 
     def _is_offered(self, key: Key) -> bool:
-        return is_supported(key, self._engine) and not (key.modifies_cluster and self._read_only)
+        can_act, is_web = not self._read_only, self._app.is_web
+        return is_supported(key, self._engine) and is_permitted(key, can_act=can_act, is_web=is_web)
 
     def palette_entries(self, open_prompt: Callable[[str], None]) -> Iterable[SystemCommand]:
         """Yield a command palette entry for every page and command."""

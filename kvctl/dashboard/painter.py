@@ -145,7 +145,7 @@ class Painter:
             tuple(self._navigator.pages.items()),
             page.NAME,
             self._footer_keys(is_down(context.view, node)),
-            active_keys(page, can_act=self._can_act, is_replay=is_replay),
+            active_keys(page, can_act=self._can_act, is_replay=is_replay, is_web=self._app.is_web),
             self._app.size,
         )
         self._app.query_one("#keys", WrappedText).show(*lines)

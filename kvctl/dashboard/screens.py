@@ -84,6 +84,10 @@ class Dialog(ModalScreen[DialogResult]):
         """Copy the rows that the user has dragged over. Return False to leave that to the app."""
         return False
 
+    def protect_draft(self) -> bool:
+        """Return True and tell the user how to leave, if quitting would discard typed text."""
+        return False
+
     def action_scroll(self, by: int) -> None:
         """Scroll the dialog's text, as the arrow keys do."""
         for pane in self.query(VerticalScroll):

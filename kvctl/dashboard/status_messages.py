@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from textual.app import App
 
 from kvctl.dashboard.shell_commands import ShellCommands, as_mentions
-from kvctl.dashboard.widgets.glyphs import BAD
+from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl_node.errors import StoreError
 
 RUN_IN_SHELL = "run this command in a shell"
 """The hint that refers to a message's command. It is shown only together with that command."""
+READ_ONLY = "this dashboard is read-only"
+
+
+def writable_hint(app: App[Any]) -> str:
+    """Say how to get a dashboard that can change the cluster."""
+    how = "restart the server with `--writable`" if app.is_web else "run `kvctl dashboard`"
+    return f"to make changes, {how}"
 
 
 class StatusReporter:
@@ -41,6 +49,10 @@ class StatusReporter:
         if hint == RUN_IN_SHELL and not line:
             hint = ""
         self._app.query_one(StatusBar).show_message(message, style, hint, line, sticky=sticky)
+
+    def show_read_only(self, command: Sequence[str] = ()) -> None:
+        """Refuse a change, and give the equivalent `kvctl` arguments if there are any."""
+        self.show(READ_ONLY, DIM, writable_hint(self._app), command)
 
     def show_tip(self, tip: str) -> None:
         """Show a tip below the current message, until the next message or for a while."""

@@ -4,6 +4,8 @@ The commands are defined in `kvctl.cli.commands`, and `syntax` parses them with 
 Key bindings, menu items and typed input all produce a command such as `kill n2`. `resolve_command`
 turns it into an `Action` on the current cluster or, if the command only displays something, into a
 Textual action string.
+
+Every argument either has its effect or is refused. None is ignored.
 """
 
 from __future__ import annotations
@@ -34,7 +36,13 @@ from kvctl.dashboard.actions.key_requests import ChangedMeanwhileError
 from kvctl.dashboard.actions.members import add_node, decommission, set_capacity, wipe
 from kvctl.dashboard.actions.repair import compare, repair
 from kvctl.dashboard.actions.reset import reset
-from kvctl.dashboard.actions.syntax import CommandLine, Syntax, parse_line, shell_only_error
+from kvctl.dashboard.actions.syntax import (
+    CommandLine,
+    Syntax,
+    parse_line,
+    reject_arguments,
+    shell_only_error,
+)
 from kvctl.dashboard.model.hint_queues import hint_queues
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import check_names, expand_selectors
@@ -87,12 +95,12 @@ class ClusterCommand(NamedTuple):
 
 
 class ViewCommand(NamedTuple):
-    """A command that only changes what the dashboard displays."""
+    """A command that changes what the dashboard displays."""
 
     usage: str
     summary: str
-    build: Callable[[ClusterView, Sequence[str]], str]
-    """Called with the command's arguments. May raise `InvalidRequestError`."""
+    build: Callable[[ClusterView, Sequence[str]], ResolvedCommand]
+    """Called with the command's arguments. Raises `InvalidRequestError` unless it uses them all."""
     completions: Completions = lambda view: ()
     needs: Capability | None = None
     """The capability without which the display lacks what `summary` promises."""
@@ -370,9 +378,28 @@ def _runs_operation(
 
 def _page_command(name: str, page: str, needs: Capability | None = None) -> ViewCommand:
     """Return a command that opens `page` in place of a `kvctl` command that only prints."""
-    return ViewCommand(
-        name, f"open the {page} page", lambda *_: f"app.show_page('{page}')", needs=needs
-    )
+
+    def build(view: ClusterView, words: Sequence[str]) -> str:
+        if words:
+            parse_line((name, *words), [Syntax(name)], view.cluster)  # This accepts only -c.
+        return f"app.show_page('{page}')"
+
+    return ViewCommand(name, f"open the {page} page", build, needs=needs)
+
+
+def _faults(view: ClusterView, words: Sequence[str]) -> ResolvedCommand:
+    line = parse_line(("faults", *words), [Syntax("faults", ["reveal"])], view.cluster)
+    return faults.reveal() if line.values["reveal"] else "app.show_page('timeline')"
+
+
+def _bare_command(name: str, summary: str) -> ViewCommand:
+    """Return a command that takes no arguments, and runs the application's action `name`."""
+
+    def build(_: ClusterView, words: Sequence[str]) -> str:
+        reject_arguments(name, words)
+        return f"app.{name}"
+
+    return ViewCommand(name, summary, build)
 
 
 def _where(_: ClusterView, line: CommandLine) -> str:
@@ -468,16 +495,31 @@ COMMANDS: dict[str, DashboardCommand] = {
     "watch": _page_command("watch", "overview"),
     "events": _page_command("events", "timeline", Capability.EVENTS),
     "timeline": _page_command("timeline", "timeline", Capability.EVENTS),
-    "faults": _page_command("faults", "timeline", Capability.EVENTS),
+    "faults": ViewCommand(
+        "faults [--reveal]",
+        "open the timeline page, or reveal the hidden faults",
+        _faults,
+        lambda view: ("--reveal",),
+        Capability.EVENTS,
+    ),
     "metrics": _page_command("metrics", "load"),
     "logs": ViewCommand(
         "logs [NODE]", "show logs for one node or all nodes", _logs, _node_names, Capability.LOGS
     ),
-    "help": ViewCommand("help", "list key bindings and commands", lambda *_: "app.help"),
-    "quit": ViewCommand("quit", "quit and leave the cluster running", lambda *_: "app.quit"),
+    "help": _bare_command("help", "list key bindings and commands"),
+    "quit": _bare_command("quit", "quit and leave the cluster running"),
 }
 
 
-def usages(engine: Engine | None = None) -> list[tuple[str, str]]:
+_READING_COMMANDS = ("get", "doctor", "where")
+"""The cluster commands that a read-only dashboard runs."""
+
+
+def usages(engine: Engine | None = None, *, read_only: bool = False) -> list[tuple[str, str]]:
     """Return the usage line and summary of each command that `engine` supports, or of all."""
-    return [row for command in COMMANDS.values() for row in command.help_rows(engine)]
+    return [
+        row
+        for name, command in COMMANDS.items()
+        if not read_only or isinstance(command, ViewCommand) or name in _READING_COMMANDS
+        for row in command.help_rows(engine)
+    ]

@@ -29,11 +29,13 @@ class MenuItem(NamedTuple):
     """A Textual action string for the page or application, or a command as a tuple."""
     options: tuple[str, ...] = ()
     """The command's options, as command-line words."""
+    leads_to_change: bool = False
+    """Whether `command` is an action string that changes the cluster, or opens a form for that."""
 
     @property
     def modifies_cluster(self) -> bool:
         """Whether the item changes the cluster."""
-        return not isinstance(self.command, str) and self.command[0] != "get"
+        return self.leads_to_change if isinstance(self.command, str) else self.command[0] != "get"
 
 
 class Menu(NamedTuple):
@@ -82,7 +84,7 @@ def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
         ]
     choices += [
         MenuItem("F", f"repair {name}", ("repair", name)),
-        MenuItem("X", "partition the network", "app.partition"),
+        MenuItem("X", "partition the network", "app.partition", leads_to_change=True),
     ]
     if context.view.faults:
         choices.append(MenuItem("H", "heal all faults", ("heal",)))

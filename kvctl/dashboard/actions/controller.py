@@ -36,9 +36,10 @@ from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog, ReportDialog
 from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.model.partition_detection import explain_timeout
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.screens import Dialog, DialogResult, is_typing
-from kvctl.dashboard.status_messages import RUN_IN_SHELL, StatusReporter
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
 from kvctl.text.escaping import shell_join
@@ -260,6 +261,7 @@ class EngineActionRunner:
     async def _follow(self, outcome: Future[ActionResult], undoes: Change | None) -> None:
         """Report the result of an action after those of all earlier ones."""
         async with self._report_lock:
+            view_at_start = self._monitor.view
             with suppress(Exception):  # `outcome.result` raises it again.
                 await asyncio.wrap_future(outcome)
         if not self._app.is_running:
@@ -269,13 +271,15 @@ class EngineActionRunner:
             result = outcome.result()
             if result.task is not None:
                 self._tasks.check_can_start(result.task)
-        except Exception as error:  # noqa: BLE001 - reported to the user
+        except Exception as exception:  # noqa: BLE001 - reported to the user
+            error = as_store_error(exception)
+            explain_timeout(error, view_at_start, self._monitor.view)
             for page in self._app.query(Page):
                 page.on_refused(action)
             if undoes is None:
-                self._status.show_error(as_store_error(error))
+                self._status.show_error(error)
             else:
-                self._undo_stack.on_failure(undoes, as_store_error(error))
+                self._undo_stack.on_failure(undoes, error)
             action.on_done(False)
             return
         if undoes is None:
@@ -326,5 +330,4 @@ def notify_read_only(
     if monitor.replay is not None:
         status.show("actions are disabled during a replay", DIM)
     else:
-        words = () if action is None else action.words
-        status.show("this dashboard is read-only", DIM, RUN_IN_SHELL, words)
+        status.show_read_only(() if action is None else action.words)

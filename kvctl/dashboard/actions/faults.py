@@ -80,6 +80,20 @@ def disk(view: ClusterView, line: CommandLine) -> Action:
     return _fault_action(view, line, nodes, LinkSelector.parse("disk", [nodes]), effect)
 
 
+def reveal() -> Action:
+    def perform(engine: Engine) -> ActionResult:
+        hidden = sum(fault.hidden is True for fault in engine.faults())
+        engine.reveal_faults()
+        if not hidden:
+            return ActionResult("no faults are hidden")
+        return ActionResult(
+            f"revealed {pluralize(hidden, 'fault')}",
+            irreversible_reason="a revealed fault cannot be hidden again",
+        )
+
+    return Action(("faults", "--reveal"), perform)
+
+
 def heal(fault_id: str) -> Action:
     def perform(engine: Engine) -> ActionResult:
         healed = engine.heal(fault_id)

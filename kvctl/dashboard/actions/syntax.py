@@ -133,6 +133,14 @@ def check_capabilities(engine: Engine, words: Sequence[str]) -> Command:
     return command
 
 
+def reject_arguments(name: str, arguments: Sequence[str]) -> None:
+    """Raise `InvalidRequestError` if a command that takes no arguments has any."""
+    if arguments:
+        raise InvalidRequestError(
+            f"unexpected argument {arguments[0]!r}", hint=f"`:{name}` takes no arguments"
+        )
+
+
 def other_cluster_error(cluster: str) -> InvalidRequestError:
     """Return the error for a command that selects a cluster other than `cluster`."""
     return InvalidRequestError(f"this dashboard can only run commands on cluster {cluster!r}")

@@ -145,6 +145,10 @@ class EditDialog(Dialog[str | None]):
         """Explain why the input was rejected."""
         self.show_warning("cannot insert text that contains non-printable characters")
 
+    def protect_draft(self) -> bool:
+        self.show_warning("no text is selected to copy; press Escape to discard the edit")
+        return True
+
     def show_warning(self, message: str) -> None:
         self.query_one("#ways-out", WrappedText).show(Text(message, WARN), self.HINTS)
 

@@ -19,10 +19,20 @@ from kvctl.dashboard.widgets.key_hints import Key, key_hints, link_advice
 OTHER_KEYS = (
     Key("O", "", about="Reverse the sort order (or click a column heading)."),
     Key("tab", "", about="Move the focus to the next panel."),
-    Key("ctrl+c", "", about="Copy the text or rows that you have dragged over, or quit."),
     Key("ctrl+p", "", about="Search all pages and commands."),
+)
+TERMINAL_KEYS = (
+    Key("ctrl+c", "", about="Copy the text or rows that you have dragged over, or quit."),
     Key("ctrl+z", "", about="Suspend the dashboard. Run `fg` to resume it."),
 )
+BROWSER_KEYS = (
+    Key("ctrl+c", "", about="Copy the text or rows that you have dragged over."),
+    Key("ctrl+v", "", about="Paste into the prompt or the editor (Cmd+V on macOS)."),
+    Key("ctrl+r", "", about="Reload the page, as F5 does. This starts a new session."),
+    Key("ctrl+w", "", about="Close the tab, even in a text field, which ends the session."),
+    Key("ctrl+f", "", about="Page down in a table. To search the rows, press /."),
+)
+"""The keys whose meaning in a browser differs from that in a terminal, or on other pages."""
 KEY_WIDTH = 10
 INTRODUCTION_SENTENCES = 2
 """How much of a page's description comes before its symbols and keys."""
@@ -55,6 +65,7 @@ def help_text(
     symbols: Sequence[Text] = (),
     is_offered: Callable[[Key], bool] = lambda key: True,
     is_replay: bool = False,
+    is_web: bool = False,
     pages: Iterable[Key] = (),
     commands: Iterable[tuple[str, str]] = (),
 ) -> Text:
@@ -74,7 +85,7 @@ def help_text(
     if is_replay:
         text.append("replay bar ", "bold")
         text.append("╳ fault  ○ outage  ● recovery  + topology change  ! new conflict\n")
-    for heading, keys in _key_sections(page, pages, is_replay=is_replay):
+    for heading, keys in _key_sections(page, pages, is_replay=is_replay, is_web=is_web):
         _add_keys(text, heading, list(filter(is_offered, keys)))
         if heading == _PAGE_KEYS:
             _add_explanations(text, [item for item in explanations if not item.has_advice])
@@ -102,14 +113,15 @@ def _add_sentences(text: Text, sentences: Sequence[str]) -> None:
 
 
 def _key_sections(
-    page: Page, pages: Iterable[Key], *, is_replay: bool
+    page: Page, pages: Iterable[Key], *, is_replay: bool, is_web: bool
 ) -> Iterator[tuple[str, list[Key]]]:
     """Yield each heading with its keys. A key appears only with the meaning that has priority."""
     sections = {
         "Replay": REPLAY_KEYS if is_replay else (),
         _PAGE_KEYS: page.KEYS,
         "Change the cluster": [key for key in GLOBAL_KEYS if key.modifies_cluster],
-        "Navigate": (*GLOBAL_KEYS, *OTHER_KEYS),
+        "Navigate": (*GLOBAL_KEYS, *OTHER_KEYS, *(() if is_web else TERMINAL_KEYS)),
+        "Browser": BROWSER_KEYS if is_web else (),
         "Pages": tuple(pages),
     }
     listed = set[str]()

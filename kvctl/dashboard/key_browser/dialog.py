@@ -36,8 +36,10 @@ from kvctl.dashboard.key_browser.requests import (
     content_of,
     parse_ttl_field,
 )
+from kvctl.dashboard.model.partition_detection import explain_timeout
 from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.status_messages import READ_ONLY, writable_hint
 from kvctl.dashboard.widgets.advice_text import AdviceText
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
@@ -220,10 +222,12 @@ class KeyBrowser(Dialog[BrowserPosition]):
         async def run() -> None:
             async with self._task_lock:
                 self._report("loading...", DIM)
+                view_at_start = self._monitor.view
                 try:
                     await task()
                 except Exception as exception:  # noqa: BLE001 - reported to the user
                     error = as_store_error(exception)
+                    explain_timeout(error, view_at_start, self._monitor.view)
                     self._report(error.message, BAD, error.hint)
                 self._redraw()
 
@@ -395,7 +399,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
 
     def _reject_if_read_only(self) -> bool:
         if self._read_only:
-            self._report("this dashboard is read-only", DIM)
+            self._report(READ_ONLY, DIM, writable_hint(self.app))
         return self._read_only
 
     def action_turn(self, by: int) -> None:

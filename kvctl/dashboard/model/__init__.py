@@ -11,6 +11,7 @@
 * `narration_screens`: the screens of a narrated step that is too long for one.
 * `outages`: why a node does not respond, and how to bring it back.
 * `overview_layout`: the size of each pane of the overview page.
+* `partition_detection`: why a write times out right after a partition.
 * `partition_plan`: a network partition that the user is editing.
 * `range_map`: the role of each token range for one node, and the size of the grid that shows them.
 * `rebalance_progress`: how much data remains to be streamed during a topology change.

@@ -257,7 +257,7 @@ class HintsPage(Page):
         count, target = queue.pending, queue.target
         summary = f"{queue.holder} has {pluralize(count, 'pending hint')} for {target}."
         choices = [
-            MenuItem("f", "deliver hints now", "push"),
+            MenuItem("f", "deliver hints now", "push", leads_to_change=True),
             _RELEASE if queue.history.latest.held else _HOLD,
         ]
         if target in context.view.nodes:

@@ -50,8 +50,17 @@ def dashboard_command(
     return shlex.join(argv)
 
 
-def serve(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
-    """Serve until interrupted, passing `announce` a message with the URL once listening.
+def serve(
+    command: str,
+    *,
+    port: int,
+    title: str,
+    check: Callable[[], object],
+    announce: Callable[[str], None],
+) -> None:
+    """Serve until interrupted, passing the URL to `announce` once listening.
+
+    `check` is called before each page load. If it raises `StoreError`, the page shows that error.
 
     Raise `InvalidRequestError` if `textual-serve` is not installed, and `WebServerError` if the
     port is in use.
@@ -61,10 +70,10 @@ def serve(command: str, *, port: int, title: str, announce: Callable[[str], None
             "the web dashboard requires the textual-serve package",
             hint=extra_hint("web"),
         )
-    from kvctl.dashboard.web.server import run_server  # noqa: PLC0415 - may not be installed
+    from kvctl.dashboard.web.server import GuardedServer, run_server  # noqa: PLC0415 - optional
 
     try:
-        run_server(command, port=port, title=title, announce=announce)
+        run_server(GuardedServer(command, port=port, title=title, check=check), announce)
     except OSError as error:
         raise WebServerError(
             f"cannot listen on {HOST}:{port}: {os.strerror(error.errno or 0).lower()}",

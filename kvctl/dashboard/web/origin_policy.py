@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import re
 from html import escape
+from importlib.resources import files
 
 from kvctl.gateway.host_header import host_name
 
@@ -28,10 +29,6 @@ _HEAD = """
 <link rel="icon" href="data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 8 8'>
 <circle cx='4' cy='4' r='3' fill='none' stroke='%234e9bff' stroke-width='2'/>
 <path d='M4 1a3 3 0 0 1 3 3' fill='none' stroke='%23f5b82e' stroke-width='2'/></svg>">"""
-_FIT_FONT_SCRIPT = """<script>
-const shown = document.getElementById("terminal").dataset;
-shown.fontSize = Math.min(shown.fontSize, Math.floor(innerWidth / 48));  // 80 letters of 0.6 em
-</script>"""
 
 
 def is_same_origin(host: str, origin: str | None) -> bool:
@@ -42,12 +39,13 @@ def is_same_origin(host: str, origin: str | None) -> bool:
 def rewrite_page(page: str, title: str, socket_url: str) -> str:
     """Add a title, an icon and the WebSocket's URL to the page, and remove external stylesheets.
 
-    An added script shrinks the font so that 80 columns fit on a narrow screen, such as a phone's.
+    The added script, `page.js`, sets the font size and shares the keyboard with the browser.
     """
     page = page.replace(_PLACEHOLDER_SOCKET, socket_url).replace(PLACEHOLDER_URL, "")
     head = f"<head><title>{escape(title)}</title>{_HEAD}"
     page = _EXTERNAL_STYLES.sub("", page).replace("<head>", head, 1)
-    return page.replace("</body>", f"{_FIT_FONT_SCRIPT}</body>", 1)
+    script = files(__package__).joinpath("page.js").read_text(encoding="utf-8")
+    return page.replace("</body>", f"<script>{script}</script></body>", 1)
 
 
 def security_headers(host: str) -> dict[str, str]:

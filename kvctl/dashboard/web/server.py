@@ -24,6 +24,7 @@ from kvctl.dashboard.web.origin_policy import (
     rewrite_page,
     security_headers,
 )
+from kvctl_node.errors import StoreError
 
 SHUTDOWN_S = 1.0
 _POLL_INTERVAL_S = 0.1
@@ -34,17 +35,28 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 class GuardedServer(Server):
     """A `textual-serve` server that rejects cross-origin requests, and those without its token."""
 
-    def __init__(self, command: str, *, port: int, title: str) -> None:
+    def __init__(self, command: str, *, port: int, title: str, check: Callable[[], object]) -> None:
+        """Create the server. `check` raises `StoreError` if `command` would fail to start."""
         # `exec` replaces the shell, so that the dashboard is a direct child of the server.
         super().__init__(
             f"exec {command}", host=HOST, port=port, title=title, public_url=PLACEHOLDER_URL
         )
+        self._check = check
         self._arguments = shlex.split(command)[1:]
         self._token = secrets.token_hex(24)
         self.url = f"http://{HOST}:{port}/?token={self._token}"
 
     async def on_startup(self, app: web.Application) -> None:
         """Suppress the base class's startup banner."""
+
+    async def _error_page(self) -> web.Response | None:
+        """Explain why a tab cannot start, if so. The usual page would wait for it forever."""
+        try:
+            await asyncio.to_thread(self._check)
+        except StoreError as error:
+            hint = f"{error.hint or 'correct this'}, then reload this page"
+            return web.Response(status=503, text=f"error: {error.message}\nhint: {hint}\n")
+        return None
 
     async def on_shutdown(self, app: web.Application) -> None:
         """Ask each tab's process to quit, and wait until all have finished their actions."""
@@ -83,7 +95,11 @@ class GuardedServer(Server):
                 text="forbidden: the token is missing or incorrect; open the URL that "
                 "`kvctl dashboard --web` printed\n",
             )
-        response = await handler(request)
+        response: web.StreamResponse | None = None
+        if request.match_info.route.name == "index":
+            response = await self._error_page()
+        if response is None:
+            response = await handler(request)
         if not response.prepared:
             response.headers.update(security_headers(request.host))
             if isinstance(response, web.Response) and response.content_type == "text/html":
@@ -96,16 +112,15 @@ class GuardedServer(Server):
         return sent.isascii() and secrets.compare_digest(sent, self._token)
 
 
-def run_server(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
+def run_server(server: GuardedServer, announce: Callable[[str], None]) -> None:
     """Serve until a signal arrives, and then raise `KeyboardInterrupt`."""
-    server = GuardedServer(command, port=port, title=title)
     with interrupt_on_termination(signal.SIGINT):
         web.run_app(
             server.make_app(),
             host=HOST,
-            port=port,
+            port=server.port,
             # aiohttp calls this once the server is listening.
-            print=lambda *_: announce(f"serving {title} at {server.url} (press Ctrl+C to stop)"),
+            print=lambda *_: announce(server.url),
             # Open tabs never disconnect on their own, so do not wait long for them.
             shutdown_timeout=SHUTDOWN_S,
             handle_signals=False,

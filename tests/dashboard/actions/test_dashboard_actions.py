@@ -239,9 +239,9 @@ def test_rejected_action_is_reported_and_leaves_nothing_to_undo(read_only: bool)
     }
     message = "this dashboard is read-only"
     read_only_notices = {
-        "K": f"{message}  [kvctl kill n1]  run this command in a shell",
-        "H": f"{message}  [kvctl heal]  run this command in a shell",
-        ":put a b": f"{message}  [kvctl put a b]  run this command in a shell",
+        "K": f"{message}  [kvctl kill n1]  to make changes, run `kvctl dashboard`",
+        "H": f"{message}  [kvctl heal]  to make changes, run `kvctl dashboard`",
+        ":put a b": f"{message}  [kvctl put a b]  to make changes, run `kvctl dashboard`",
         "U": message,
         ":get a": "a: hello",
     }

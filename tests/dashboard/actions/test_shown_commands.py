@@ -244,7 +244,7 @@ def test_invalid_prompt_command_is_rejected(line: str, refusal: str) -> None:
 def test_every_cli_command_works_at_the_prompt_or_is_marked_shell_only() -> None:
     pages = tuple(PAGES.values())
     assert CLI_COMMANDS.keys() - COMMANDS.keys() - set(pages) == SHELL_ONLY_COMMANDS
-    for name, page in (("status", "nodes"), ("events", "timeline"), ("status -o json", "nodes")):
+    for name, page in (("status", "nodes"), ("events", "timeline")):
         assert parse_command(name, VIEW, pages) == f"app.show_page('{page}')"
     assert parse_command("logs n2", VIEW, pages) == "app.show_node('logs', 'n2')"
 

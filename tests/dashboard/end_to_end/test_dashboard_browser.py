@@ -7,6 +7,7 @@ import signal
 import subprocess
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -25,6 +26,9 @@ from tests.support.waiting import DEADLINE_S
 pytestmark = pytest.mark.long
 
 LOOPBACK = {"127.0.0.1", "localhost"}
+HAS_FOCUS = "document.activeElement.tagName == 'TEXTAREA'"
+CLIPBOARD_PERMISSIONS = ["clipboardReadWrite", "clipboardSanitizedWrite"]
+RECORD_KEYS = "keys = []; addEventListener('keydown', key => keys.push(key), true)"
 
 TIMELINE_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
 """A timeline row: the event's time, followed by the node lanes."""
@@ -96,9 +100,9 @@ def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Clust
             await browser.open(server.url)
             await browser.until(shows_all_up)
             assert server.tabs()
-            await browser.evaluate("document.querySelector('textarea').focus()")
+            await browser.until_true(HAS_FOCUS)
             await browser.press("K")
-            await browser.until(lambda text: "this dashboard is read-only" in text)
+            await browser.until(lambda text: "is read-only" in text and "--writable" in text)
             cluster.client().put("from-a-terminal", b"1")
             await browser.until(lambda text: "put  from-a-terminal" in text)
             await browser.press("6")
@@ -114,7 +118,60 @@ def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Clust
             assert not [entry for entry in browser.console if "Security Policy" in entry]
 
         browse(scenario)
+        assert server.process.stderr and "add --writable" in server.process.stderr.readline()
     assert set(states(cluster).values()) == {UP}
+
+
+def test_the_page_shares_the_keyboard_and_the_clipboard(browse: Browse, cluster: Cluster) -> None:
+    cluster.client().put("note", b"draft")
+    with serve_dashboard(cluster, "--writable") as server:
+
+        async def scenario(browser: Browser) -> None:
+            async def press_control(letter: str) -> None:
+                await browser.press_chord(letter, ord(letter.upper()), ctrl=True)
+
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            await browser.until_true(HAS_FOCUS)
+            await press_control("c")
+            await browser.until(lambda text: "press q to quit" in text)
+            await browser.type("bpnote\r")
+            await browser.until(lambda text: "Edit the value of note" in text)
+            await browser.call("Browser.grantPermissions", permissions=CLIPBOARD_PERMISSIONS)
+            await browser.evaluate("navigator.clipboard.writeText('pasted ')")
+            await press_control("v")
+            await browser.until(lambda text: "pasted draft" in text)
+            await press_control("c")
+            await browser.until(lambda text: "Escape to discard" in text and "pasted draft" in text)
+
+            # A headless browser has no reload shortcut, so check that the page leaves it alone.
+            await browser.evaluate(RECORD_KEYS)
+            await browser.press_chord("F5", 116)
+            await press_control("r")
+            await press_control("s")
+            assert await browser.evaluate("keys.map(key => key.defaultPrevented)") == [0, 0, 1]
+            await browser.until(lambda _: cluster.client().get("note").value == b"pasted draft")
+
+        browse(scenario)
+
+
+def test_a_reload_says_that_the_cluster_is_gone(browse: Browse, tmp_path: Path) -> None:
+    with (
+        Cluster(nodes=3, name="gone", home=tmp_path) as cluster,
+        serve_dashboard(cluster) as server,
+    ):
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            cluster.down(purge=True)
+            await browser.call("Page.reload")
+            await browser.until(lambda _: not server.tabs())
+            await browser.until_true("document.body?.innerText.startsWith('error:')")
+            page = await browser.evaluate("document.body.innerText")
+            assert "'gone'" in page and "`kvctl -c gone up`" in page
+
+        browse(scenario)
 
 
 Page = Callable[[web.Request], Coroutine[Any, Any, web.Response]]

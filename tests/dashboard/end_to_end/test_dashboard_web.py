@@ -71,7 +71,7 @@ def test_missing_textual_serve_is_reported_with_an_install_hint(
 ) -> None:
     monkeypatch.setattr(launch, "find_spec", lambda _: None)
     with pytest.raises(InvalidRequestError) as caught:
-        launch.serve("true dashboard", port=8765, title="kvctl", announce=print)
+        launch.serve("true dashboard", port=8765, title="kvctl", check=dict, announce=print)
     assert "'textual-serve>=" in caught.value.hint
 
 
@@ -82,7 +82,11 @@ def test_port_in_use_is_reported_before_serving() -> None:
         taken.listen()
         with pytest.raises(launch.WebServerError) as caught:
             launch.serve(
-                "true dashboard", port=taken.getsockname()[1], title="kvctl", announce=print
+                "true dashboard",
+                port=taken.getsockname()[1],
+                title="kvctl",
+                check=dict,
+                announce=print,
             )
     assert "--port" in caught.value.hint
 
@@ -94,7 +98,7 @@ def test_the_page_needs_the_token_and_works_on_any_port(host: str) -> None:
 
     from kvctl.dashboard.web.server import GuardedServer
 
-    server = GuardedServer("true dashboard", port=8765, title="kvctl")
+    server = GuardedServer("true dashboard", port=8765, title="kvctl", check=dict)
     token = server.url.partition("?token=")[2]
 
     async def browse() -> None:
@@ -160,7 +164,8 @@ import functools, sys
 from kvctl.dashboard.web import launch
 announce = functools.partial(print, flush=True)
 try:
-    launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", announce=announce)
+    port = int(sys.argv[2])
+    launch.serve(sys.argv[1], port=port, title="kvctl", check=dict, announce=announce)
 except KeyboardInterrupt:
     sys.exit(130)
 """

@@ -15,6 +15,7 @@ from kvctl.engine.reports import UP
 from tests.dashboard.end_to_end.browser import Browse, Browser
 from tests.dashboard.end_to_end.terminal import Terminal
 from tests.dashboard.end_to_end.test_dashboard_browser import (
+    HAS_FOCUS,
     DashboardServer,
     command_line_of,
     serve_dashboard,
@@ -142,7 +143,7 @@ WEB_ENDINGS: dict[str, WebEnding] = {
 async def open_with_traffic(browser: Browser, server: DashboardServer, cluster: Cluster) -> None:
     await browser.open(server.url)
     await browser.until(shows_all_up)
-    await browser.evaluate("document.querySelector('textarea').focus()")
+    await browser.until_true(HAS_FOCUS)
     await browser.press("T")
     await until(lambda: traffic_keys(cluster), "the first key")
 

@@ -1,0 +1,29 @@
+"""The explanation of a write that times out because the nodes have yet to detect a partition."""
+
+from __future__ import annotations
+
+from kvctl.analysis.cluster_view.connectivity import cut_links, liveness_reports, network_sides
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl_node.errors import IndeterminateError, StoreError
+
+DETECTION_HINT = "the nodes must first detect the partition, which takes a few seconds"
+
+
+def explain_timeout(error: StoreError, sent: ClusterView, failed: ClusterView) -> None:
+    """Add to the hint of a write that was sent before the nodes had detected a partition.
+
+    `sent` and `failed` are the views at those two times. The first may not have the fault yet.
+    """
+    is_new = bool(cut_links(failed) - cut_links(sent))
+    if isinstance(error, IndeterminateError) and (is_new or _has_undetected_cut(sent)):
+        error.hint = "; ".join(filter(None, (DETECTION_HINT, error.hint)))
+
+
+def _has_undetected_cut(view: ClusterView) -> bool:
+    """Return True if a node still considers a peer on another side of a partition to be up."""
+    return any(
+        observer not in side and report.state == "up"
+        for side in network_sides(view)
+        for member in side
+        for observer, report in liveness_reports(view, member).items()
+    )
