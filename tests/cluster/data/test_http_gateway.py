@@ -88,7 +88,7 @@ def test_a_context_replaces_only_the_versions_that_it_covers(port: int) -> None:
     call(port, "PUT", "/kv/seat", b"red", empty)
     call(port, "PUT", "/kv/seat", b"\xff", empty)
     conflict = call(port, "GET", "/kv/seat")
-    assert conflict.status == 409
+    assert (conflict.status, conflict.json()["error"]["kind"]) == (409, "conflict")
     assert {sibling["value"] for sibling in conflict.json()["siblings"]} == {"red", "/w=="}
     context = conflict.headers[CONTEXT]
     assert call(port, "PUT", "/kv/other", b"x", context).json()["error"]["kind"] == "wrong_context"
