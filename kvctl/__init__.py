@@ -99,6 +99,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.schemas.cluster import BlockedBy as BlockedBy
     from kvctl.schemas.cluster import ChangesDocument as ChangesDocument
     from kvctl.schemas.cluster import DownDocument as DownDocument
+    from kvctl.schemas.cluster import FailedAttemptsDocument as FailedAttemptsDocument
     from kvctl.schemas.cluster import GatewayDocument as GatewayDocument
     from kvctl.schemas.cluster import GatewayState as GatewayState
     from kvctl.schemas.cluster import LateLinkDocument as LateLinkDocument
@@ -145,6 +146,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl_node.protocol.admin_messages import HintQueueRow as HintQueueRow
     from kvctl_node.protocol.admin_messages import ShareChange as ShareChange
     from kvctl_node.protocol.link_fault import LinkFault as LinkFault
+    from kvctl_node.protocol.request_counts import RecentFailures as RecentFailures
     from kvctl_node.protocol.request_counts import RequestCounts as RequestCounts
     from kvctl_node.protocol.status import LinkSnapshot as LinkSnapshot
     from kvctl_node.protocol.status import MemberBelief as MemberBelief
@@ -225,6 +227,7 @@ _EXPORTS = {
         "AvailabilityDocument",
         "ChangesDocument",
         "DownDocument",
+        "FailedAttemptsDocument",
         "GatewayDocument",
         "GatewayState",
         "LateLinkDocument",
@@ -270,7 +273,7 @@ _EXPORTS = {
     ),
     "kvctl_node.protocol.admin_messages": ("ComparisonRow", "HintQueueRow", "ShareChange"),
     "kvctl_node.protocol.link_fault": ("LinkFault",),
-    "kvctl_node.protocol.request_counts": ("RequestCounts",),
+    "kvctl_node.protocol.request_counts": ("RecentFailures", "RequestCounts"),
     "kvctl_node.protocol.status": (
         "LinkSnapshot",
         "MemberBelief",

@@ -21,6 +21,8 @@ from kvctl_node.errors import (
     UnavailableError,
 )
 
+NO_RESPONSE_HINT = "run `kvctl status` to check the nodes, or `kvctl up` to start them"
+
 
 class ExitCode(IntEnum):
     """The exit code of a kvctl command."""

@@ -1,7 +1,6 @@
 """Analysis of a cluster's state and events, shared by the CLI, the lab and the dashboard.
 
 * `cluster_view`: the immutable view, the observations, and the reducer that applies them.
-* `health`: which ranges clients can read and write, and what is wrong with the cluster.
 * `timeline`: the faults that were injected, and what they cost the clients.
 * `keys`: the records, history and conflicts of individual keys.
 * `merkle`: where the Merkle trees of replicas differ.

@@ -1,13 +1,19 @@
-"""Diagnosis of why a command could not reach its cluster."""
+"""Hints for failed requests, which name what is wrong with the cluster and how to fix it."""
+
+# ruff: noqa: PLC0415 - every command loads this module, but only a failed one assesses the cluster
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from kvctl.engine.base import Engine
-from kvctl.errors import ClusterUnreachableError
-from kvctl_node.errors import StoreError
+from kvctl.engine.capabilities import Capability
+from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
+from kvctl.text.command_hints import kvctl_command
+from kvctl_node.errors import UNREACHABLE_HINT, StoreError
+
+POLL_TIMEOUT_S = 0.5
 
 
 def diagnose_unreachable(engine: Engine, error: ClusterUnreachableError) -> ClusterUnreachableError:
@@ -38,3 +44,43 @@ def _only_node_in(message: str, nodes: Iterable[str]) -> str | None:
     """Return the node that the message mentions, or None if it mentions none or several."""
     mentioned = set(re.findall(r"[\w-]+", message)).intersection(nodes)
     return mentioned.pop() if len(mentioned) == 1 else None
+
+
+def name_the_cause(engine: Engine, error: StoreError) -> None:
+    """If an error's hint only refers the user to `kvctl status`, put its findings there instead."""
+    referral = next(filter(error.hint.startswith, (UNREACHABLE_HINT, NO_RESPONSE_HINT)), "")
+    if not referral or Capability.STATUS not in engine.capabilities:
+        return
+    try:
+        advice = _advice(engine)
+    except StoreError:
+        return  # The request's own error matters more, and its hint leads to this one.
+    if advice:
+        error.hint = advice + error.hint.removeprefix(referral)
+
+
+def _advice(engine: Engine) -> str:
+    from kvctl.health.checks import find_symptoms
+    from kvctl.health.status_report import assess_status
+
+    status = engine.status(timeout_s=POLL_TIMEOUT_S)
+    assessment = assess_status(status, engine.config)
+    symptoms = find_symptoms(assessment)
+    if not symptoms:
+        return ""
+    commands = revival_commands(assessment.evidence.states)
+    remedies = [" and ".join(commands)] if commands else []
+    if status.in_force:
+        remedies.append("`kvctl faults` to list the active faults")
+    return f"{'; '.join(symptoms)}; run {', or '.join(remedies) or '`kvctl status` for details'}"
+
+
+def revival_commands(states: Mapping[str, str]) -> list[str]:
+    """Return the commands, in backticks, that bring back the nodes that are down or paused."""
+    from kvctl.engine.reports import DEAD, PAUSED, STOPPED
+
+    commands = []
+    for command, outages in (("start", (DEAD, STOPPED)), ("resume", (PAUSED,))):
+        if names := [name for name, state in states.items() if state in outages]:
+            commands.append(f"`{kvctl_command(command, *names)}`")
+    return commands

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.diagnosis import diagnose_unreachable
+from kvctl.cli.diagnosis import diagnose_unreachable, name_the_cause
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.text.escaping import shell_join
-from kvctl_node.errors import ConfigError, InvalidRequestError
+from kvctl_node.errors import ConfigError, InvalidRequestError, UnavailableError
 
 
 def run_command(
@@ -68,10 +68,17 @@ def _run(
             if command.needs is not None and command.unless not in given:
                 _require_support(command, invocation, given)
             return command.function(invocation, **values)
-    except ClusterUnreachableError as error:
-        if invocation.used_engine is None:
+    except (ClusterUnreachableError, UnavailableError) as error:
+        if (used := invocation.used_engine) is None:
             raise
-        raise diagnose_unreachable(invocation.used_engine, error) from error
+        diagnosed = error
+        if isinstance(error, ClusterUnreachableError):
+            diagnosed = diagnose_unreachable(used, error)
+        if engine is None:  # A batch must not poll the nodes for every line that fails.
+            name_the_cause(used, diagnosed)
+        if diagnosed is error:
+            raise
+        raise diagnosed from error
     finally:
         invocation.close()
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
-from kvctl.errors import ClusterUnreachableError
+from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.errors import (
@@ -41,7 +41,6 @@ _HINT_CHECK_CONDITIONAL = (
     "read the key to check whether the write was applied: if it was, repeating it can fail its "
     "own condition"
 )
-_HINT_UNREACHABLE = "run `kvctl status` to check the nodes, or `kvctl up` to start them"
 
 
 def is_retryable(failed: Failed) -> bool:
@@ -133,11 +132,11 @@ def no_response_error(pending: Pending, sent: bool, details: str) -> StoreError:
         return rejection_error(pending, pending.refusal)
     if sent:
         return UnavailableError(
-            f"no response before the timeout ({details})", hint=_HINT_UNREACHABLE
+            f"no response before the timeout ({details})", hint=NO_RESPONSE_HINT
         )
     return ClusterUnreachableError(
         f"cannot reach any node: {details}"
         if pending.via is None
         else f"cannot send the request: {details}",
-        hint=_HINT_UNREACHABLE,
+        hint=NO_RESPONSE_HINT,
     )

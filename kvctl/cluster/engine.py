@@ -389,7 +389,7 @@ class BuiltinEngine(Engine):
     def _replicas(self) -> Replicas:
         from kvctl.cluster.repair import Replicas
 
-        return Replicas(self.open()[0])
+        return Replicas(self, self.open()[0])
 
     def hints(self, *, timeout_s: float | None = None) -> HintsDocument:
         return self._replicas().hints(timeout_s=timeout_s)

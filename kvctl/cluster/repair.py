@@ -11,13 +11,15 @@ from collections.abc import Callable, Mapping, Sequence
 from msgspec.structs import replace
 
 from kvctl.client import Client, connect
-from kvctl.cluster.hint_states import HintDiagnoser, target_nodes
+from kvctl.cluster.hint_states import HintDiagnoser
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.cluster.repair_sessions import compare, repair, repair_dc
 from kvctl.cluster.slow_motion import timeout_clause
+from kvctl.engine.base import Engine
 from kvctl.engine.node_selectors import check_names
 from kvctl.engine.reports import Rows
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
+from kvctl.health.status_report import assess_status
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
@@ -32,6 +34,7 @@ from kvctl_node.protocol.admin_messages import (
     HINTS,
     HINTS_HOLD,
     ComparisonRow,
+    HintQueueRow,
     HintsAnswer,
     HoldHints,
     NoArguments,
@@ -46,20 +49,22 @@ class Replicas:
     Methods raise `ClusterUnreachableError` if none of the queried nodes responds.
     """
 
-    def __init__(self, directory: ClusterDirectory) -> None:
-        self._directory = directory
+    def __init__(self, engine: Engine, directory: ClusterDirectory) -> None:
+        self._engine, self._directory = engine, directory
 
     # ------------------------------------------------------------------ hints
 
     def hints(self, *, timeout_s: float | None = None) -> HintsDocument:
         """Return the hints that are pending on each node that responds in time (default: 1s)."""
         with self._admin_client(timeout_s) as nodes:
-            return hints_document(nodes, nodes.query_all(HINTS, NoArguments()), nodes.names)
+            responses = nodes.query_all(HINTS, NoArguments())
+        return hints_document(self._engine, responses, nodes.names)
 
     def hold_hints(self, held: bool) -> HintsDocument:
         """Pause hint delivery, or resume it if `held` is false. A restart also resumes it."""
         with self._admin_client() as nodes:
-            return hints_document(nodes, nodes.query_all(HINTS_HOLD, HoldHints(held)), nodes.names)
+            responses = nodes.query_all(HINTS_HOLD, HoldHints(held))
+        return hints_document(self._engine, responses, nodes.names)
 
     def push_hints(self, *holders: str, timeout_s: float = 0.0) -> HintsDocument:
         """Deliver the hints stored on `holders` (default: all nodes) immediately.
@@ -76,12 +81,17 @@ class Replicas:
                     f"{summarize_list(names)} {verb} not responding",
                     hint="run `kvctl status` to see why",
                 )
+            pending_before = 0
             for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
-                remaining, can_drain = _diagnose_hints(nodes, responses, names)
-                if not (timeout_s and can_drain):
+                queues = _pending_queues(responses)
+                pending = sum(queue.count for queue in queues)
+                if not (timeout_s and pending):
                     break
+                if pending >= pending_before > 0 and _are_stuck(self._engine, nodes, queues):
+                    break
+                pending_before = pending
                 responses = {**responses, **nodes.broadcast(HANDOFF, responses)}
-        return remaining
+        return hints_document(self._engine, responses, names)
 
     # ------------------------------------------------------------------ keys
 
@@ -180,39 +190,35 @@ def _resolve_names(nodes: AdminClient, given: Sequence[str]) -> Sequence[str]:
 
 
 def hints_document(
-    nodes: AdminClient, responses: Mapping[str, HintsAnswer], queried: Sequence[str]
+    engine: Engine, responses: Mapping[str, HintsAnswer], queried: Sequence[str]
 ) -> HintsDocument:
     """Return the pending hints in the responses of the `queried` nodes, with each queue's state."""
-    return _diagnose_hints(nodes, responses, queried)[0]
+    queues = _pending_queues(responses)
+    return HintsDocument(
+        total=sum(queue.count for queue in queues),
+        queues=tuple(map(_diagnoser(engine).diagnose, queues)) if queues else (),
+        dropped=sum(response.dropped for response in responses.values()),
+        silent=tuple(name for name in queried if name not in responses),
+    )
 
 
-def _diagnose_hints(
-    nodes: AdminClient, responses: Mapping[str, HintsAnswer], queried: Sequence[str]
-) -> tuple[HintsDocument, bool]:
-    """Return the pending hints, and whether any of their queues can drain without intervention."""
-    silent = tuple(name for name in queried if name not in responses)
-    queues = [
+def _pending_queues(responses: Mapping[str, HintsAnswer]) -> list[HintQueueRow]:
+    return [
         replace(queue, holder=holder)
         for holder, response in sorted_by_name(responses)
         for queue in response.queues
         if queue.count
     ]
-    can_drain = False
-    if queues:
-        holders = {queue.holder for queue in queues}
-        involved = holders.union(*(target_nodes(queue, nodes.dcs) for queue in queues))
-        snapshots = nodes.status(involved.intersection(nodes.names).difference(silent))
-        reports = nodes.broadcast(FAULTS, holders.intersection(snapshots)).values()
-        cuts = [fault for report in reports for fault in report.including_hidden if fault.cuts]
-        cut = {link for fault in cuts for link in fault.node_links}
-        diagnoser = HintDiagnoser(snapshots, nodes.dcs, cut)
-        can_drain = not all(diagnoser.is_stuck(diagnoser.diagnose(queue)) for queue in queues)
-        visibly_cut = {link for fault in cuts for link in fault.redacted().node_links}
-        queues = [diagnoser._replace(cut=visibly_cut).diagnose(queue) for queue in queues]
-    document = HintsDocument(
-        total=sum(queue.count for queue in queues),
-        queues=tuple(queues),
-        dropped=sum(response.dropped for response in responses.values()),
-        silent=silent,
-    )
-    return document, can_drain
+
+
+def _diagnoser(engine: Engine) -> HintDiagnoser:
+    status, config = engine.status(timeout_s=RESPONSE_TIMEOUT_S), engine.config
+    return HintDiagnoser(assess_status(status, config), config.centers)
+
+
+def _are_stuck(engine: Engine, nodes: AdminClient, queues: Sequence[HintQueueRow]) -> bool:
+    """Return whether none of the queues can drain without an intervention."""
+    reports = nodes.broadcast(FAULTS, {queue.holder for queue in queues}).values()
+    cuts = (fault for report in reports for fault in report.including_hidden if fault.cuts)
+    cut, diagnoser = {link for fault in cuts for link in fault.node_links}, _diagnoser(engine)
+    return all(diagnoser.is_stuck(diagnoser.diagnose(queue), cut) for queue in queues)

@@ -27,7 +27,7 @@ def check_warnings(name: str, home: Path | None) -> tuple[StatusWarning, ...]:
     try:
         directory, config = engine.open()
         status = engine.status(timeout_s=TIMEOUT_S)
-        failing = failing_gateways(directory) if status.healthy else {}
+        failing = failing_gateways(directory) if status.is_all_up else {}
     except (StoreError, OSError) as error:
         return (StatusWarning(f"the health check failed: {error}"),)
     snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}

@@ -11,7 +11,6 @@ from collections.abc import Callable
 
 import msgspec
 
-from kvctl.analysis.cluster_view.connectivity import cut_links
 from kvctl.analysis.cluster_view.observation import NodeResponse, NodeSilent, Observation
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -127,7 +126,7 @@ class FeedMonitor:
     def replace(self, view: ClusterView) -> None:
         """Replace the view. The letters of a planned partition's sides last until it heals."""
         if letters := self.view.side_letters:
-            is_healed = cut_links(self.view) and not cut_links(view)
+            is_healed = self.view.assessment.links.cut and not view.assessment.links.cut
             view = msgspec.structs.replace(view, side_letters={} if is_healed else letters)
         self.view = view
         self.problem = ""

@@ -6,16 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from kvctl.analysis.cluster_view.connectivity import (
-    Sides,
-    broken_links,
-    median_phis,
-    node_conditions,
-    observed_lateness,
-)
-from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, Condition
-from kvctl.analysis.health.availability import Ranges, request_model, ring_availability
-from kvctl.analysis.health.request_model import AVAILABLE, RangeHealth, RequestModel
+from kvctl.analysis.cluster_view.connectivity import median_phis
+from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.interventions import Intervention
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
@@ -26,7 +18,11 @@ from kvctl.dashboard.model.load_incidents import load_incidents
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
 from kvctl.dashboard.model.throughput_history import Window, charted_runs, choose_window
 from kvctl.dashboard.shell_commands import ShellCommands
-from kvctl.engine.lateness import Lateness
+from kvctl.health.availability import Ranges, ring_availability
+from kvctl.health.lateness import Lateness
+from kvctl.health.links import Sides
+from kvctl.health.node_states import Condition
+from kvctl.health.request_model import AVAILABLE, RangeHealth
 
 
 @dataclass(frozen=True)
@@ -53,17 +49,17 @@ class RenderContext:
     shell: ShellCommands = field(default_factory=ShellCommands)
     """Adapts any text that may recommend a `kvctl` command to the cluster on display."""
 
-    @cached_property
+    @property
     def conditions(self) -> Mapping[str, Condition]:
-        return node_conditions(self.view)
+        return self.view.assessment.conditions
 
     @cached_property
     def phis(self) -> Mapping[str, float]:
         return median_phis(self.view)
 
-    @cached_property
+    @property
     def lateness(self) -> Lateness:
-        return observed_lateness(self.view)
+        return self.view.assessment.lateness
 
     @cached_property
     def convergence(self) -> Convergence:
@@ -90,13 +86,10 @@ class RenderContext:
         polled = (item for item in self.view.nodes.items() if item[1].seen_ms)
         return frozenset(name for name, node in polled if not node.answers)
 
-    @cached_property
-    def _broken_links(self) -> frozenset[tuple[str, str]]:
-        return broken_links(self.view)
-
     def is_cut(self, first: str, second: str) -> bool:
         """Return True if the link between two nodes is broken in either direction."""
-        return not self._broken_links.isdisjoint(((first, second), (second, first)))
+        broken = self.view.assessment.links.broken
+        return not broken.isdisjoint(((first, second), (second, first)))
 
     @cached_property
     def stale(self) -> bool:
@@ -139,10 +132,6 @@ class RenderContext:
         """Each node's index in the configuration, which determines its color and symbol."""
         return {name: index for index, name in enumerate(self.view.nodes)}
 
-    @cached_property
-    def _request_model(self) -> RequestModel | None:
-        return request_model(self.view)
-
     def side_of(self, node: str) -> frozenset[str]:
         """Return the nodes on the side of `node`, or on the first side if `node` is on none."""
         sides = [side for side in self.sides if node in side] or self.sides
@@ -158,7 +147,7 @@ class RenderContext:
         All ranges count as available until every node has been polled. During a network partition,
         this is the availability on `side_of(node)`. No single request can combine the sides.
         """
-        model = self._request_model
+        model = self.view.assessment.model
         if model is None:
             return ()
         if not self.view.is_complete:

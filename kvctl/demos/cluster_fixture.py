@@ -18,13 +18,13 @@ from typing import Any, Literal
 
 import msgspec
 
-from kvctl.analysis.health.quorum_summary import describe_configured_sizes
 from kvctl.api import Cluster
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.demos.command_executor import CommandResult, Execute, run_on_cluster, temporary_env
 from kvctl.demos.scenario import Scenario
 from kvctl.engine.base import EngineOptions
 from kvctl.errors import ContradictionError
+from kvctl.health.quorum_summary import describe_configured_sizes
 from kvctl.paths import open_cluster
 from kvctl.text.escaping import shell_quote
 from kvctl_node.config import ClusterConfig, TimingConfig

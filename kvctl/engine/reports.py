@@ -35,6 +35,13 @@ class NodeStatus(NodeDocument, frozen=True, kw_only=True):
 
     snapshot: NodeSnapshot | None = None
     """The status that the node reported, or None if it did not respond."""
+    marks_down: tuple[str, ...] = ()
+    """On Cassandra, the members that this node's gossip has marked down."""
+
+
+def responding_state(snapshot: NodeSnapshot) -> str:
+    """Return the state of a node that has responded."""
+    return snapshot.state if snapshot.state in (JOINING, LEAVING) else UP
 
 
 def build_node_status(
@@ -87,12 +94,13 @@ class ClusterStatus(StatusDocument, kw_only=True):
 
     @property
     def healthy(self) -> bool:
-        """Whether every node is up and the cluster is not split, as in `kvctl status --check`.
+        """Whether `kvctl status --check` would pass. If not, `problems` has the reasons."""
+        return self.is_all_up and not self.problems
 
-        A node that a force-removal keeps from serving does not count as up.
-        """
-        is_blocked = any(node.snapshot and node.snapshot.blocked for node in self.nodes)
-        return all(node.state == UP for node in self.nodes) and not (self.split or is_blocked)
+    @property
+    def is_all_up(self) -> bool:
+        """Whether the state of every node is `up`."""
+        return all(node.state == UP for node in self.nodes)
 
     @property
     def runs(self) -> bool:
@@ -105,11 +113,6 @@ class ClusterStatus(StatusDocument, kw_only=True):
             if node.id == name:
                 return node
         raise KeyError(name)
-
-
-def snapshots_of(status: ClusterStatus) -> dict[str, NodeSnapshot]:
-    """Return the snapshots of the responding nodes, by name."""
-    return {node.id: node.snapshot for node in status.nodes if node.snapshot}
 
 
 def describe_unavailable(outage: UnavailableKeyspace) -> str:

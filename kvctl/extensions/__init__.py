@@ -5,7 +5,7 @@ it builds on. `.github/CONTRIBUTING.md` lists the core's packages in order.
 
     Package            Builds on  Contents
     check              schemas    Consistency checkers for recorded histories
-    gateways           gateway    The Redis and HTTP servers; their settings are in the core
+    gateways           cluster    The Redis and HTTP servers; their settings are in the core
     autoscaler         cluster    The autoscaling daemon
     targets            cluster    Drivers for other stores, behind `--target`
     check_runner       bench      The workloads, nemesis and reports behind `kvctl check`

@@ -99,7 +99,21 @@ class AvailabilityDocument(Document):
     problems: tuple[str, ...]
     """Why `--check-quorum` fails. Empty if it passes."""
     caveats: tuple[str, ...] = ()
-    """Why the shares are only upper bounds: what is slow or lossy. Empty if nothing is."""
+    """Why the shares are only upper bounds: what is slow, lossy or cut off from clients."""
+
+
+class FailedAttemptsDocument(Document):
+    """The attempts that have failed on the responding nodes in the last 30 seconds.
+
+    A client may have retried such an attempt on another node, and succeeded.
+    """
+
+    count: int
+    """Number of attempts that were rejected, or whose outcome is unknown."""
+    causes: dict[str, int]
+    """Number of attempts for each cause, such as `replica timeout`, starting with the most."""
+    latest_ms_ago: int
+    """Milliseconds since the latest of them."""
 
 
 class StatusDocument(Document, kw_only=True):
@@ -135,10 +149,14 @@ class StatusDocument(Document, kw_only=True):
     late_links: tuple[LateLinkDocument, ...] | UnsetType = UNSET
     """The late links between nodes that have no `pace`. Present only if there are any."""
     availability: AvailabilityDocument | UnsetType = UNSET
-    """Present only in `kvctl status`, for an impaired built-in cluster whose ring is known."""
+    """Present only for an impaired built-in cluster whose ring is known."""
     unreachable_links: tuple[tuple[str, str], ...] | UnsetType = UNSET
-    """The `[sender, receiver]` pairs of responding nodes whose probes fail. Present only in
-    `kvctl status`, if there are any."""
+    """The `[sender, receiver]` pairs of responding nodes whose probes fail, or that a visible fault
+    cuts. Present only if there are any."""
+    failed_attempts: FailedAttemptsDocument | UnsetType = UNSET
+    """Present only if there were any."""
+    problems: tuple[str, ...] = ()
+    """Why `--check` fails. Empty if it passes."""
 
 
 class BeliefDocument(Document, kw_only=True):

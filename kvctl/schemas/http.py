@@ -44,7 +44,7 @@ class HttpHealthDocument(Document):
     """The response to `GET /health`."""
 
     status: Literal["ok", "degraded"]
-    """`ok` if every node responded to the gateway, or `degraded` if only some did."""
+    """`ok` if `kvctl status --check` would pass, or else `degraded`."""
     cluster: str
     """Name of the cluster."""
     nodes: int

@@ -19,9 +19,9 @@ from rich.style import Style
 from textual.pilot import Pilot
 
 import kvctl
-from kvctl.analysis.cluster_view.connectivity import node_conditions, peer_verdict
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.app import KvctlApp
+from kvctl.health.node_states import Condition, peer_verdict
 from kvctl_node.errors import StoreError
 from tests.dashboard.animated_svg import Frame, animated_svg
 from tests.dashboard.make_pictures import (
@@ -73,12 +73,15 @@ def send_requests(cluster: kvctl.Cluster, stop: threading.Event) -> None:
 
 def is_detected(view: ClusterView) -> bool:
     """Return True once the peers have marked the victim down and stored hints for it."""
-    return peer_verdict(view, VICTIM).condition is Condition.DOWN and view.hints_total > 0
+    return (
+        peer_verdict(view.assessment.evidence, VICTIM).condition is Condition.DOWN
+        and view.hints_total > 0
+    )
 
 
 def is_recovered(view: ClusterView) -> bool:
     """Return True if all nodes are up and all hints are delivered."""
-    return set(node_conditions(view).values()) == {Condition.UP} and not view.hints_total
+    return set(view.assessment.conditions.values()) == {Condition.UP} and not view.hints_total
 
 
 def is_rebuilding(view: ClusterView) -> bool:

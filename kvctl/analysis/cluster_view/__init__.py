@@ -5,9 +5,8 @@
 * `reducer`: computes the next view from a view and an observation.
 * `load_samples`: the requests that a node answered between two polls.
 * `client_runs`: the requests that kvctl's own clients have reported.
-* `connectivity`: which nodes are up, and which can reach each other.
-* `unreachable_links`: the links on which the nodes' probes fail.
-* `multi_dc_quorum`: quorum settings for a cluster with several data centers.
+* `connectivity`: what each node's peers report about it, and when an outage began.
+* `verdict`: one sentence about what is wrong with the cluster.
 * `event_retention`: which events the view keeps.
 * `event_sequence`: the order of a node's events.
 """

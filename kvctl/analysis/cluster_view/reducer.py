@@ -18,7 +18,6 @@ from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
 from kvctl.analysis.cluster_view.load_samples import extend_load
-from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.cluster_view.observation import (
     AutoscaleReport,
     ClusterObservation,
@@ -48,6 +47,7 @@ from kvctl.analysis.cluster_view.snapshot import (
 )
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.engine.operator_events import OPERATOR
+from kvctl.health.multi_dc_quorum import with_data_centers
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow, is_notable
@@ -136,14 +136,12 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
     if node is None or response.at_ms <= node.seen_ms:
         return view
     has_changed = node.answers and node.answer.roots != response.roots
-    was_silent = node.process is not None and not node.answers
     updated = replace(
         node,
         rtt_ms=node.rtt_ms if response.rtt_ms is None else response.rtt_ms,
         roots_changed_ms=response.at_ms if has_changed else node.roots_changed_ms,
         process=ProcessStatus.RUNNING,
         answers=True,
-        returned_ms=response.at_ms if was_silent else node.returned_ms,
         version=response.version,
         answer=response,
         rates=_compute_rates(response, node.answer),

@@ -4,7 +4,7 @@ A view stores each node's latest response. Values that combine those responses, 
 and `faults`, are computed on first use and cached for that view.
 
 `NodeView` holds first-hand facts from a node's process and its responses, whereas
-`ClusterView.liveness` holds the nodes' gossip state about each other. The `connectivity` module
+`ClusterView.liveness` holds the nodes' gossip state about each other. `ClusterView.assessment`
 combines the two into one `Condition` per node.
 """
 
@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
-from enum import Enum
 from functools import cached_property
 from itertools import combinations, pairwise
 from operator import attrgetter
@@ -31,16 +30,18 @@ from kvctl.analysis.cluster_view.observation import (
     OperationObservation,
     ProcessStatus,
 )
-from kvctl.analysis.cluster_view.unreachable_links import find_severed_links
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.engine.node_selectors import nodes_by_zone
+from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, responding_state
 from kvctl.engine.status_warnings import StatusWarning
+from kvctl.health.assessment import Assessment, assess
+from kvctl.health.evidence import NOT_POLLED, Evidence, Layout
 from kvctl.processes.client_load import SILENCE_MS, LoadSource
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
 from kvctl_node.protocol.events import NodeEvent
-from kvctl_node.protocol.link_fault import Link, LinkFault, merge_fault_reports
+from kvctl_node.protocol.link_fault import LinkFault, merge_fault_reports
 from kvctl_node.protocol.request_counts import RequestCounts
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 from kvctl_node.ring.partition_map import PartitionMap
@@ -52,25 +53,15 @@ LOAD_MAX = 400
 STALL_MS = 1000
 """How long a client must have waited without any success to count as stalled."""
 STATE_CHANGES_MAX = 100
-REFUTATION_MS = 2000
-"""How long peers may still report a node as down after it has begun to respond again."""
 EVENTS_MAX = 2000
 OPERATIONS_MAX = 32
-
-
-class Condition(Enum):
-    """A node's state as shown to the user."""
-
-    UP = "up"
-    SUSPECT = "suspect"
-    """The node is not responding, or most peers on its side have lost contact with it."""
-    DOWN = "down"
-    """The node's process has exited, or it is not responding and most peers have marked it down."""
-    PAUSED = "paused"
-    CUT = "isolated"
-    """The node is responding, but cannot reach any other responding node."""
-    UNKNOWN = "unknown"
-    """The node has not been polled yet."""
+_SILENT_STATES = {
+    None: NOT_POLLED,
+    ProcessStatus.RUNNING: UNRESPONSIVE,
+    ProcessStatus.PAUSED: PAUSED,
+    ProcessStatus.DEAD: DEAD,
+    ProcessStatus.STOPPED: STOPPED,
+}
 
 
 class Onset(NamedTuple):
@@ -229,8 +220,6 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """The kvctl version that the node runs, or "" if it matches the observer's."""
     seen_ms: int = 0
     """The time of the last poll result, whether it was a response or a timeout."""
-    returned_ms: int = 0
-    """The time of the first response after the latest timeout, or 0 if there has been none."""
     answer: NodeResponse = NodeResponse(0, "", 0.0, NodeSnapshot())
     """The latest response, or a placeholder with `at_ms` 0 if there has been none."""
     rtt_ms: float | None = None
@@ -257,17 +246,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
         """The status snapshot from the latest response."""
         return self.answer.snapshot
 
-    def was_responding(self, report: MemberBelief, reported_ms: int) -> bool:
-        """Return whether this node responded to polls while a peer went without its heartbeat.
-
-        Otherwise, the node's own outage explains the peer's report: the node has been restarted,
-        has only just come back, or has not responded lately and its poll has yet to time out.
-        """
-        return (
-            report.generation >= self.snapshot.generation
-            and (not self.returned_ms or reported_ms - self.returned_ms >= REFUTATION_MS)
-            and (not report.age_ms or reported_ms - self.responded_ms < report.age_ms / 2)
-        )
+    @property
+    def state(self) -> str:
+        """The node's state as in `kvctl status`, or `NOT_POLLED`."""
+        return responding_state(self.snapshot) if self.answers else _SILENT_STATES[self.process]
 
 
 class HintQueueView(msgspec.Struct, frozen=True):
@@ -449,25 +431,28 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return {fault.id: fault for fault in merge_fault_reports(known)}
 
     @cached_property
-    def severed_links(self) -> tuple[Link, ...]:
-        """The directed links between responding nodes on which nothing arrives."""
-        snapshots = {name: node.snapshot for name, node in self.nodes.items() if node.answers}
-        return find_severed_links(snapshots, self.replica_timeout_ms)
-
-    @cached_property
-    def lost_links(self) -> frozenset[Link]:
-        """The `severed_links`, and those on which a node has marked a responding peer down.
-
-        These reveal a network failure whether or not an injected fault explains it.
-        """
-        serving = {name: node for name, node in self.nodes.items() if node.answers}
-        return frozenset(self.severed_links).union(
-            (peer, observer)
-            for observer, node in serving.items()
-            for peer, report in node.snapshot.members.items()
-            if report.state == "down"
-            and peer in serving
-            and serving[peer].was_responding(report, node.responded_ms)
+    def assessment(self) -> Assessment:
+        """The nodes' conditions, the late nodes, the failed links and the availability."""
+        layout = None
+        if self.ring is not None:
+            layout = Layout(
+                self.ring,
+                self.quorum,
+                self.linearizable,
+                self.transitional,
+                self.allow_stale,
+                self.is_last_write_wins,
+            )
+        nodes = self.nodes.items()
+        return assess(
+            Evidence(
+                {name: node.state for name, node in nodes},
+                {name: node.snapshot for name, node in nodes if node.answers},
+                self.replica_timeout_ms,
+                tuple(self.faults.values()),
+                layout,
+                {name: node.snapshot for name, node in nodes if not node.answers},
+            )
         )
 
     @cached_property

@@ -25,7 +25,7 @@ from itertools import combinations, islice, product
 
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import broken_links, serving_nodes
+from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.observation import DivergentKeys, KeyConflict
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.keys.key_conflict import to_key_conflict
@@ -105,7 +105,7 @@ class DivergentKeyFinder:
         )
         keys = dict.fromkeys([*self._recently_written(view), *islice(known, KEYS_PER_CHECK)])
         names = [name for name in serving_nodes(view) if name not in self._sweep.silent]
-        broken = broken_links(view)
+        broken = view.assessment.links.broken
         for key in islice(keys, KEYS_PER_CHECK):
             requests = dict.fromkeys(names, CopyRequest(key))
             answers = nodes.query(requests, INSPECT_KEY, may_refuse=True)

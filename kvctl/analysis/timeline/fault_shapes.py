@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.cluster_view.connectivity import Sides, connected_groups
+from kvctl.health.links import Sides, connected_groups
 from kvctl.text.node_names import natural_order
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 

@@ -14,8 +14,8 @@ from collections.abc import Collection, Iterator, Sequence
 
 from kvctl.analysis.diagrams.space_time import TimelineRow
 from kvctl.analysis.event_format import PACE_KINDS
-from kvctl.engine.lateness import describe_late_node, describe_lateness, find_lateness
 from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.health.lateness import describe_late_node, describe_lateness, find_lateness
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names, natural_order, summarize_list
 from kvctl_node.membership.pace import Pace

@@ -20,7 +20,6 @@ from typing import Annotated
 import msgspec
 from msgspec import UNSET
 
-from kvctl.analysis.health.quorum_summary import describe_configured_sizes
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH, complete_settings, read_config_file, split_settings
 from kvctl.cli.parameters import Names
@@ -48,6 +47,7 @@ from kvctl.engine.config_diff import (
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, ContradictionError, ExitCode, KvctlError
+from kvctl.health.quorum_summary import describe_configured_sizes
 from kvctl.paths import cluster_directory, open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table

@@ -12,17 +12,8 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct
 
-from kvctl.analysis.cluster_view.unreachable_links import find_severed_links
-from kvctl.analysis.health.availability import (
-    cluster_outlook,
-    describe_exclusions,
-    describe_side,
-    uses_r_and_w,
-)
-from kvctl.analysis.health.quorum_health import status_caveats, status_model
-from kvctl.analysis.health.quorum_summary import describe_quorum
-from kvctl.analysis.health.request_model import RequestModel
 from kvctl.cli.context import Invocation
+from kvctl.cli.diagnosis import revival_commands
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
 from kvctl.cli.registration import command
@@ -35,14 +26,22 @@ from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.faults import FaultOptions, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import expand_selectors, node_groups
-from kvctl.engine.reports import DEAD, PAUSED, STOPPED, snapshots_of
+from kvctl.engine.reports import DEAD, STOPPED
+from kvctl.health.availability import (
+    cluster_outlook,
+    describe_exclusions,
+    describe_side,
+    uses_r_and_w,
+)
+from kvctl.health.quorum_summary import describe_quorum
+from kvctl.health.request_model import RequestModel
+from kvctl.health.status_report import assess_status
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.command_hints import kvctl_command
 from kvctl.text.node_names import split_list, summarize_list
 from kvctl.text.write_waits import describe_waits
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
+from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link, LinkFault
 
 _PROCESS_STATE_TIMEOUT_S = 0.1
 """The timeout of a health check whose purpose is the state of the processes, not their replies."""
@@ -389,10 +388,7 @@ def _revival_hint(engine: Engine, node: str = "") -> str:
     nodes = engine.status(timeout_s=_PROCESS_STATE_TIMEOUT_S).nodes
     if all(row.state in (DEAD, STOPPED) for row in nodes):
         return "no node is running; run `kvctl up` to start the cluster"
-    commands = []
-    for name, states in (("start", (DEAD, STOPPED)), ("resume", (PAUSED,))):
-        if selected := [row.id for row in nodes if row.state in states and node in ("", row.id)]:
-            commands.append(f"`{kvctl_command(name, *selected)}`")
+    commands = revival_commands({row.id: row.state for row in nodes if node in ("", row.id)})
     return f"`heal` does not bring nodes back; run {' and '.join(commands)}" if commands else ""
 
 
@@ -409,11 +405,11 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     status = engine.status(timeout_s=run.request_timeout_s)
     with run.connect_builtin() as client:
         ring = PartitionedRing.from_description(config, fetch_description(client)).active
-    severed = find_severed_links(snapshots_of(status), config.timing.replica_timeout_ms)
-    model = status_model(status, config, ring, (*links, *severed))
-    quorum, caveats = model.quorum, status_caveats(status, config)
-    if "" in config.linearizable:  # The empty prefix makes every key linearizable.
-        model = model.for_linearizable_keys()
+    cut = LinkFault(id="", kind="partition", links=tuple(links), drop=True)
+    preview = assess_status(status, config, ring).preview(faults=[cut])
+    layout, model, caveats = preview.evidence.layout, preview.model, preview.caveats
+    assert layout and model, "the ring is known"
+    quorum = layout.quorum
     outlook = msgspec.structs.replace(cluster_outlook(model), caveats=caveats)
     rows = [(describe_side(side),) for side in outlook.sides]
     title = f"{describe_quorum(quorum, ring.map, config.linearizable)}; dry run, no links were cut"

@@ -16,8 +16,9 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.fault_text import format_effect, format_links
-from kvctl.engine.lateness import describe_lateness, lateness_of
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
+from kvctl.health.lateness import describe_lateness
+from kvctl.health.status_report import assess_status
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import read_events
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument
@@ -121,8 +122,8 @@ def _note_lateness(run: Invocation, document: GossipDocument) -> None:
     """Say which nodes or links are to blame for the late peers."""
     views = [view for row in document.views.values() for view in row.values()]
     if any(view.pace for view in views) and run.out.format is OutputFormat.TABLE:
-        status, timing = run.engine.status(timeout_s=1.0), run.engine.config.timing
-        lateness = lateness_of(status, timing.replica_timeout_ms)
+        status = run.engine.status(timeout_s=1.0)
+        lateness = assess_status(status, run.engine.config).lateness
         for text in describe_lateness(lateness, len(status.nodes)):
             run.out.note(text)
 

@@ -35,10 +35,11 @@ def hints(
     restarts. `hold` and `release` exit with code 1 if a running node does not respond. To see the
     hinted keys, run `kvctl inspect --node HOLDER`.
 
-    STATE is `delivering`, or what blocks the queue: `held`, `target down` (it is not responding),
-    `unreachable` (from the holder), `target full` or `holder full` (a full disk), `target busy` or
-    `holder busy` (a flush backlog), `unacknowledged` (the last batch timed out) or `corrupt` (the
-    hinted records are unreadable).
+    STATE is `delivering`, or what blocks the queue: `held`, `target down` (it has exited, is paused
+    or is marked down), `unreachable` (a failed link), `target late` (it is running, but too slow to
+    respond), `target full` or `holder full` (a full disk), `target busy` or `holder busy` (a flush
+    backlog), `unacknowledged` (the last batch timed out) or `corrupt` (the hinted records are
+    unreadable).
 
     Examples:
       kvctl hints             list pending hints by holder and target

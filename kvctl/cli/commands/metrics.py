@@ -14,6 +14,7 @@ from kvctl.cli.options import check_mutually_exclusive
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import PortTakenError
+from kvctl.health.status_report import assess_status, with_lateness
 from kvctl.metrics.exposition import TextFormat, format_metrics
 from kvctl.metrics.grafana import grafana_dashboard
 from kvctl.metrics.server import CONNECTIONS_MAX, ScrapeServer, parse_address
@@ -57,7 +58,9 @@ def metrics(
 
 def _collect(run: Invocation, text_format: TextFormat, timeout_max_s: float = inf) -> str:
     timeout_s = min(run.options.timeout or METRICS_TIMEOUT_S, timeout_max_s)
-    return format_metrics(run.engine.status(timeout_s=timeout_s), text_format)
+    status = run.engine.status(timeout_s=timeout_s)
+    assessment = assess_status(status, run.engine.config)
+    return format_metrics(with_lateness(status, assessment), text_format)
 
 
 def _serve(run: Invocation, address: str) -> None:

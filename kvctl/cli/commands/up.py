@@ -12,7 +12,6 @@ from typing import Annotated, Any, Literal
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from kvctl.analysis.health.quorum_summary import describe_configured_sizes
 from kvctl.cli.commands.gateway import explain_secret
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
 from kvctl.cli.context import Invocation
@@ -47,6 +46,7 @@ from kvctl.errors import (
     WaitTimeoutError,
 )
 from kvctl.gateway.gateway_types import REDIS
+from kvctl.health.quorum_summary import describe_configured_sizes
 from kvctl.paths import DEFAULT_CLUSTER, cluster_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal

@@ -1,6 +1,7 @@
 """Cluster monitoring based on direct observation rather than on gossip.
 
 * `status`: the health check, which examines each node's process and response.
+* `cluster_check`: adds the assessment (`kvctl.health`) to any engine's health check.
 * `gateway_health`: probes the gateways that are running.
 * `admin_connections` and `admin_client`: send requests and admin commands to nodes in parallel.
 * `inspector` and `offline_nodes`: fetch each node's own records, from the node or from its files.

@@ -13,7 +13,7 @@ from typing import TypeVar
 import msgspec
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
-from kvctl.errors import ClusterUnreachableError
+from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ERROR_BY_FAILURE, InvalidRequestError, ProtocolError
@@ -60,7 +60,7 @@ class AdminClient:
         if not responses:
             raise ClusterUnreachableError(
                 "no nodes are responding",
-                hint="run `kvctl status` to check the nodes, or `kvctl up` to start them",
+                hint=NO_RESPONSE_HINT,
             )
         return responses
 

@@ -1,4 +1,4 @@
-"""The cluster health check behind `kvctl status`, based on processes and responses, not gossip.
+"""The built-in engine's health check, based on processes and responses rather than gossip.
 
 The check asks three questions about each node, in order:
 
@@ -27,12 +27,9 @@ from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.process_registry import ClusterRun
-from kvctl.engine.lateness import with_lateness
 from kvctl.engine.repair_progress import node_progress
 from kvctl.engine.reports import (
     DEAD,
-    JOINING,
-    LEAVING,
     PAUSED,
     STOPPED,
     UNRESPONSIVE,
@@ -40,6 +37,7 @@ from kvctl.engine.reports import (
     ClusterStatus,
     NodeStatus,
     build_node_status,
+    responding_state,
 )
 from kvctl.engine.status_warnings import LOSS_WARNINGS
 from kvctl.paths import ClusterDirectory
@@ -141,7 +139,7 @@ def run_health_check(
             transport=transports.get(name, "") if snapshot else "",
         )
 
-    status = ClusterStatus(
+    return ClusterStatus(
         cluster=config.name,
         quorum=config.quorum,
         epoch=max([1, *epochs]),
@@ -150,7 +148,6 @@ def run_health_check(
         split=describe_split(views) or UNSET,
         slow_motion=any(snapshot.slow_motion for snapshot in snapshots.values()) or UNSET,
     )
-    return with_lateness(status, config.timing.replica_timeout_ms)
 
 
 def _query_nodes(
@@ -263,7 +260,7 @@ def _node_health(
         return PAUSED, ""
     if snapshot is None:
         return UNRESPONSIVE, "the process is running but not responding"
-    if snapshot.state in (JOINING, LEAVING):
+    if responding_state(snapshot) != UP:
         return snapshot.state, ""
     return UP, "; ".join(filter(None, (*_problems(snapshot, storage), _clock_warning(snapshot))))
 

@@ -12,14 +12,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.health.availability import (
-    cluster_outlook,
-    describe_consequences,
-    describe_exclusions,
-    request_model,
-    view_caveats,
-)
 from kvctl.engine.capabilities import Capability
+from kvctl.health.assessment import Assessment
+from kvctl.health.availability import describe_consequences, describe_exclusions
 from kvctl.schemas.faults import ClusterOutlook
 from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl_node.config import QuorumConfig
@@ -129,15 +124,17 @@ def predict_quorum_loss(view: ClusterView, action: Action) -> ClusterOutlook | N
 
     Return None if no additional range would lose a quorum.
     """
-    current = request_model(view)
-    changed = request_model(
-        view, without=action.downed_nodes, faults=action.faults, quorum=action.quorum
-    )
-    if current is None or changed is None:
+    before, after = view.assessment.outlook, _preview(view, action).outlook
+    if before is None or after is None:
         return None
-    before, after = cluster_outlook(current), cluster_outlook(changed)
     is_worse = after.no_write > before.no_write or after.no_read > before.no_read
     return after if is_worse else None
+
+
+def _preview(view: ClusterView, action: Action) -> Assessment:
+    return view.assessment.preview(
+        without=action.downed_nodes, faults=action.faults, quorum=action.quorum
+    )
 
 
 def recheck_confirmation(
@@ -158,6 +155,6 @@ def recheck_confirmation(
     after = predict_quorum_loss(current, action)
     if after is None:
         return list(action.preview) or ["No range would lose a quorum."]
-    caveats = view_caveats(current, action.faults)
+    caveats = _preview(current, action).caveats
     exclusions = describe_exclusions(current.linearizable, action.quorum or current.quorum, caveats)
     return [*action.preview, *describe_consequences(after), *exclusions]

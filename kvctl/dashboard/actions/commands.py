@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import asdict
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.cli.commands.lifecycle import check_selection
@@ -47,6 +46,7 @@ from kvctl.dashboard.model.hint_queues import hint_queues
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import check_names, expand_selectors
 from kvctl.engine.startup import wait_for_response
+from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize

@@ -11,10 +11,10 @@ from typing import NamedTuple
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import OperationObservation, ProcessStatus
-from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import condition_label, condition_style
+from kvctl.health.node_states import Condition
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names
 

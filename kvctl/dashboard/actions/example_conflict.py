@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING
 
-from kvctl.analysis.cluster_view.connectivity import network_sides
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.key_requests import ChangedMeanwhileError, connect
@@ -28,7 +27,7 @@ def choose_coordinators(view: ClusterView, key: str) -> tuple[str | None, str | 
     if view.ring is None:
         return None, None
     replicas = set(view.ring.owners[view.ring.partition_of(key.encode())])
-    reachable = max((replicas & side for side in network_sides(view)), key=len, default=set())
+    reachable = max((replicas & side for side in view.assessment.sides), key=len, default=set())
     names = sorted(reachable, key=natural_order)
     return (names[0], names[-1]) if names else (None, None)
 

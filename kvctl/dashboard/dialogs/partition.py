@@ -19,10 +19,7 @@ from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Vertical, VerticalScroll
 
-from kvctl.analysis.cluster_view.connectivity import cut_links, node_conditions
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.health import availability
-from kvctl.analysis.health.quorum_summary import describe_quorum
 from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.dialogs.plan_pane import ALREADY_CUT, PlanPane
@@ -33,6 +30,8 @@ from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN, side_color
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.health import availability
+from kvctl.health.quorum_summary import describe_quorum
 from kvctl.schemas.faults import SideOutlook
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.link_fault import LinkFault
@@ -77,7 +76,9 @@ class PartitionDialog(Dialog[Sequence[str]]):
         names = tuple(view().nodes)
         self.pane = PlanPane()
         plan = suggested_plan(names, view().data_centers)
-        self.pane.set_reactive(PlanPane.plan, connected_plan(names) if cut_links(view()) else plan)
+        self.pane.set_reactive(
+            PlanPane.plan, connected_plan(names) if view().assessment.links.cut else plan
+        )
         self.pane.set_reactive(PlanPane.row, names.index(node) if node in names else 0)
 
     def compose(self) -> ComposeResult:
@@ -131,10 +132,10 @@ class PartitionDialog(Dialog[Sequence[str]]):
         }
         # If the network is already partitioned, its sides keep their letters.
         view = replace(view, side_letters=letters_by_node(view) or planned_letters)
-        conditions = node_conditions(view)
+        conditions = view.assessment.conditions
         self.pane.letters = letters_by_node(view, self.pane.plan.links())
         self.pane.outages = {name: conditions[name] for name in view.silent}
-        self.pane.active_cuts = cut_links(view)
+        self.pane.active_cuts = view.assessment.links.cut
         cuts = (fault for fault in view.faults.values() if fault.cuts and fault.node_links)
         active = fault_lines(cuts, f"{ALREADY_CUT} active:")
         self.query_one("#preview", WrappedText).show(*active, *self._preview_lines(view))
@@ -142,7 +143,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def _preview_lines(self, view: ClusterView) -> list[Text]:
         links = tuple(sorted(self.pane.plan.links()))
         planned = [LinkFault(id="new", kind="partition", links=links, drop=True)] if links else []
-        outlook = availability.predict_availability(view, faults=planned)
+        outlook = view.assessment.preview(faults=planned).outlook
         if outlook is None:
             return [Text("waiting for the ring topology", DIM)]
         command = self._shell.heading(self.pane.plan.command(), width=COMMAND_WIDTH)
@@ -152,7 +153,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         first, *others = losses or [Text("Every range would have a quorum on some side.")]
         quorum = describe_quorum(view.quorum, view.ring, view.linearizable)
         lines += [Text.assemble((f"{quorum}: ", DIM), first), *others]
-        caveats = availability.view_caveats(view)
+        caveats = view.assessment.caveats
         exclusions = availability.describe_exclusions(view.linearizable, view.quorum, caveats)
         lines += [Text(line, WARN) for line in exclusions]
         letters = self.pane.letters

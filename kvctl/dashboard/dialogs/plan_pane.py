@@ -22,11 +22,11 @@ from textual.geometry import Region
 from textual.reactive import reactive
 from textual.widget import Widget
 
-from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.dashboard.model.partition_plan import BRIDGE, GROUPS_MAX, connected_plan
 from kvctl.dashboard.widgets import glyphs
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, LINE, SEPARATOR, WARN
 from kvctl.dashboard.widgets.wrapped_text import TextPane
+from kvctl.health.node_states import Condition
 from kvctl.text.width import fit_to_width, stabilize_width
 
 CUT = glyphs.condition_symbol(Condition.CUT)

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from rich.text import Text
 
-from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import REPORTER, SUBJECT
 from kvctl.dashboard.widgets.divergent_text import DIVERGED
 from kvctl.dashboard.widgets.glyphs import (
@@ -26,6 +25,7 @@ from kvctl.dashboard.widgets.glyphs import (
     condition_style,
 )
 from kvctl.dashboard.widgets.ring_legend import Rim, rim_legend
+from kvctl.health.node_states import Condition
 
 SYMBOL_WIDTH, MEANING_WIDTH = 11, 64
 

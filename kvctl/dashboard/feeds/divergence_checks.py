@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from kvctl.analysis.cluster_view.connectivity import broken_links, serving_nodes
+from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.observation import DivergenceReport
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.feeds.base import Clock, Sink
@@ -67,6 +67,8 @@ class DivergenceChecks:
 
         def check(view: ClusterView) -> DivergenceReport:
             with AdminClient(self._directory, config) as nodes:
-                return detector.check(nodes, serving_nodes(view), broken_links(view), self._clock())
+                return detector.check(
+                    nodes, serving_nodes(view), view.assessment.links.broken, self._clock()
+                )
 
         return check

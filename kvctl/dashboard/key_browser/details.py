@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from rich.text import Text
 
-from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.keys.key_history import history_entries
 from kvctl.analysis.keys.typed_values import explain_parts
@@ -15,6 +14,7 @@ from kvctl.client import GetResult, Version
 from kvctl.dashboard.key_browser.requests import KeyDetails
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, condition_style
+from kvctl.health.node_states import Condition
 from kvctl.schemas.cluster import PlaceDocument
 from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration

@@ -17,7 +17,6 @@ from textual.binding import Binding, BindingType
 from textual.containers import Horizontal, Vertical, VerticalScroll
 from textual.widgets import Input
 
-from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.actions.action import abbreviate
 from kvctl.dashboard.defects import as_store_error
@@ -196,7 +195,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
             TYPED_COLUMNS if has_types else COLUMNS, rows, "no keys found" if self._page else ""
         )
         if self._details is not None:
-            conditions = node_conditions(self._monitor.view)
+            conditions = self._monitor.view.assessment.conditions
             self._text.show(*describe_key(self._details, conditions, now_ms, self._shell))
 
     def _title(self) -> Text:

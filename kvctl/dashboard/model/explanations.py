@@ -13,9 +13,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
-from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
 from kvctl.analysis.keys.write_clock import format_clock
@@ -23,6 +22,8 @@ from kvctl.analysis.merkle.merkle_diff import LevelDiff, Pair, TreeLevel, TreePo
 from kvctl.cluster.config.explain import explain
 from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.model.sibling_clocks import common_ancestor, key_clock
+from kvctl.health.multi_dc_quorum import MultiDcQuorum
+from kvctl.health.node_states import Condition
 from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import describe_outdated_nodes, format_names

@@ -5,15 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from string import ascii_uppercase
 
-from kvctl.analysis.cluster_view.connectivity import (
-    Sides,
-    broken_links,
-    connected_groups,
-    cut_links,
-    serving_nodes,
-)
+from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.timeline.fault_shapes import common_endpoints, endpoints
+from kvctl.health.links import Sides, connected_groups
 from kvctl_node.protocol.link_fault import Link, LinkFault
 
 _PROBLEMS = ("cut", "lossy", "slow", "dup")
@@ -50,10 +45,10 @@ def lettered_sides(
     A node that does not respond still counts for its side, so that an outage changes no letter.
     To preview a partition, pass the links that it would cut as `planned`.
     """
-    sides = connected_groups(serving_nodes(view), broken_links(view) | planned)
+    sides = connected_groups(serving_nodes(view), view.assessment.links.broken | planned)
     if len(sides) < 2:
         return {"": sides[0]} if sides else {}
-    cut = cut_links(view) | planned
+    cut = view.assessment.links.cut | planned
     groups = [set(side) for side in sides]
     detached = []
     # A silent node joins the only side to which it has an intact link. If there is no such side, it

@@ -6,7 +6,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import cut_links
 from kvctl.analysis.cluster_view.snapshot import ClusterView, HintQueueView
 from kvctl.cluster.hint_states import HintDiagnoser, HintState
 from kvctl.text.node_names import natural_order
@@ -37,11 +36,8 @@ def hint_queues(view: ClusterView) -> list[QueueStatus]:
     """Return the queues by holder and target, with the recently drained ones last."""
     if not view.hints:
         return []
-    diagnoser = HintDiagnoser(
-        {name: node.snapshot for name, node in view.nodes.items() if node.answers},
-        {name: node.declared.dc for name, node in view.nodes.items()},
-        cut_links(view),
-    )
+    dcs = {name: node.declared.dc for name, node in view.nodes.items()}
+    diagnoser = HintDiagnoser(view.assessment, dcs)
     statuses = []
     for (holder, target), queue in view.hints.items():
         if queue.latest.count:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.cluster_view.connectivity import cut_links, liveness_reports, network_sides
+from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl_node.errors import IndeterminateError, StoreError
 
@@ -14,7 +14,7 @@ def explain_timeout(error: StoreError, sent: ClusterView, failed: ClusterView) -
 
     `sent` and `failed` are the views at those two times. The first may not have the fault yet.
     """
-    is_new = bool(cut_links(failed) - cut_links(sent))
+    is_new = bool(failed.assessment.links.cut - sent.assessment.links.cut)
     if isinstance(error, IndeterminateError) and (is_new or _has_undetected_cut(sent)):
         error.hint = "; ".join(filter(None, (DETECTION_HINT, error.hint)))
 
@@ -23,7 +23,7 @@ def _has_undetected_cut(view: ClusterView) -> bool:
     """Return True if a node still considers a peer on another side of a partition to be up."""
     return any(
         observer not in side and report.state == "up"
-        for side in network_sides(view)
+        for side in view.assessment.sides
         for member in side
         for observer, report in liveness_reports(view, member).items()
     )

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.connectivity import broken_links, reachability, serving_nodes
+from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.range_strip import RangeStrip
+from kvctl.health.links import reachability
 from kvctl_node.ring.preference_list import Slot, assign_slots
 
 
@@ -29,7 +30,7 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
         return None
     partition = ring.partition_of(key.encode("utf-8"))
     preference = ring.preference_list(partition).without_fallbacks(view.transitional)
-    sides = reachability(serving_nodes(view), broken_links(view)).values()
+    sides = reachability(serving_nodes(view), view.assessment.links.broken).values()
     usable: frozenset[str] = max(sides, key=len, default=frozenset())
     unreachable = [name for name in ring.members if name not in usable]
     node_dcs = {name: node.declared.dc for name, node in view.nodes.items()}

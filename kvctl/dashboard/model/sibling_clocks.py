@@ -17,7 +17,6 @@ from heapq import nlargest
 from itertools import takewhile
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.connectivity import network_sides
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.keys.write_clock import Dot, WriteClock, intersect
@@ -125,7 +124,7 @@ def scan_fingerprint(view: ClusterView) -> object:
     has_expired = expires_ms is not None and expires_ms <= view.at_ms
     # The time is included, rather than a flag, so that each expiry changes the fingerprint.
     expired_ms = expires_ms if has_expired else None
-    return changes, network_sides(view), expired_ms
+    return changes, view.assessment.sides, expired_ms
 
 
 class SharedParts(NamedTuple):

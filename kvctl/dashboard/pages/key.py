@@ -15,7 +15,7 @@ from textual.app import ComposeResult
 from textual.containers import Container, Vertical
 from textual.timer import Timer
 
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.keys.copy_table import HEADINGS, PROPOSAL_NOTE, copy_notes, describe_problem
 from kvctl.analysis.keys.key_verdict import describe_verdict
 from kvctl.analysis.keys.stored_records import FormatValue
@@ -43,6 +43,7 @@ from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.placement_panes import PlacementPane
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
 from kvctl.engine.key_copies import KeyCopies
+from kvctl.health.node_states import Condition
 from kvctl.text.dots import format_dot
 from kvctl.text.width import clip
 from kvctl_node.errors import StoreError

@@ -13,8 +13,8 @@ from rich.console import Console, OverflowMethod
 from rich.text import Text
 from textual.containers import Container
 
-from kvctl.analysis.cluster_view.connectivity import cut_links, outage_onset
-from kvctl.analysis.health.verdict import ROUTINE_STATES
+from kvctl.analysis.cluster_view.connectivity import outage_onset
+from kvctl.analysis.cluster_view.verdict import ROUTINE_STATES
 from kvctl.analysis.timeline.fault_shapes import common_endpoints, endpoints, partition_groups
 from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.render_context import RenderContext
@@ -59,7 +59,7 @@ def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry
         key, verb = ("H", "heal") if len(view.faults) == 1 else (command, "")
         description = _describe_fault(context, fault)
         entries.append(FaultEntry(fault.id, age, description, key, verb, command))
-    if context.side_names and not cut_links(view):
+    if context.side_names and not view.assessment.links.cut:
         sides = _format_sides(context, context.sides)
         text = Text.assemble(("no heartbeats", PARTITIONED), "  ", sides, no_wrap=True)
         entries.append(FaultEntry("", "", text))

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl.analysis.cluster_view.snapshot import Condition
+from kvctl.health.node_states import Condition
 from kvctl.text.width import cell_width, stabilize_width
 
 NODE_COLORS = (

@@ -7,9 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from rich.text import Text
 
-from kvctl.analysis.cluster_view.snapshot import Condition
-from kvctl.analysis.health.quorum_summary import describe_quorum
-from kvctl.analysis.health.verdict import verdict
+from kvctl.analysis.cluster_view.verdict import verdict
 from kvctl.dashboard.feeds.base import FeedKind, polled_ms
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import (
@@ -23,6 +21,8 @@ from kvctl.dashboard.widgets.glyphs import (
     node_color,
 )
 from kvctl.dashboard.widgets.node_rows import format_age
+from kvctl.health.node_states import Condition
+from kvctl.health.quorum_summary import describe_quorum
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, stabilize_width, truncate_middle
@@ -123,7 +123,7 @@ def _verdict_texts(context: RenderContext) -> list[Text]:
         return [Text("no ring yet" if view.ring is None else "polling nodes", DIM)]
     nodes = [min(side) for side in context.sides] or [""]
     sides = {context.side_name(node): context.availability(node) for node in nodes}
-    severity, texts = verdict(view, context.conditions, sides)
+    severity, texts = verdict(view, sides)
     margin = " " if severity == "failure" else ""
     return [Text(f"{margin}{stabilize_width(text)}{margin}", _STYLES[severity]) for text in texts]
 

@@ -6,8 +6,7 @@ from collections.abc import Sequence
 
 from rich.text import Text
 
-from kvctl.analysis.cluster_view.connectivity import peer_verdict
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition, NodeView, Onset
+from kvctl.analysis.cluster_view.snapshot import ClusterView, NodeView, Onset
 from kvctl.dashboard.charts.sparkline import pulse_trace
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, UNKNOWN, Cell, Column, Row
@@ -29,6 +28,7 @@ from kvctl.dashboard.widgets.glyphs import (
     node_symbol,
     side_color,
 )
+from kvctl.health.node_states import Condition, peer_verdict
 from kvctl.text.width import fit_to_width, stabilize_width
 
 STATE_WIDTH = 17
@@ -196,7 +196,7 @@ def _condition_span(context: RenderContext, name: str) -> tuple[str, str]:
         return f"{symbol} v{node.version}", WARN
     text = condition_label(condition)
     if node.answers and condition is Condition.SUSPECT:
-        verdict = peer_verdict(context.view, name, context.sides)
+        verdict = peer_verdict(context.view.assessment.evidence, name, context.sides)
         text += f" {verdict.votes}/{verdict.peers}"
     return text, alarm_style(condition)
 

@@ -6,10 +6,10 @@ from rich.text import Text
 from textual.events import Click
 from textual.message import Message
 
-from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.dashboard.feeds.replay import Highlight, ReplayFeed
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, LINE, OK, WARN, condition_symbol
 from kvctl.dashboard.widgets.wrapped_text import TextPane
+from kvctl.health.node_states import Condition
 
 SPEED_MIN, SPEED_MAX = 0.25, 64.0
 

@@ -8,7 +8,6 @@ from itertools import pairwise
 
 from rich.text import Text
 
-from kvctl.analysis.health.request_model import RangeAvailability, RangeHealth, ReadAvailability
 from kvctl.dashboard.widgets.glyphs import (
     DIM,
     FULL,
@@ -21,6 +20,7 @@ from kvctl.dashboard.widgets.glyphs import (
     node_symbol,
     side_color,
 )
+from kvctl.health.request_model import RangeAvailability, RangeHealth, ReadAvailability
 from kvctl.text.width import cell_width, stabilize_width
 
 RIM_BLOCK = "▂"

@@ -27,7 +27,6 @@ from textual.reactive import reactive
 from textual.strip import Strip
 from textual.widget import Widget
 
-from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import (
     Arcs,
     Pixels,
@@ -56,6 +55,7 @@ from kvctl.dashboard.widgets.ring_legend import (
     scale_rim,
     side_legend,
 )
+from kvctl.health.request_model import RangeHealth
 from kvctl.text.width import cell_width, stabilize_width, truncate, truncate_middle
 
 STRIP_HEIGHT_MAX = 3

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import OperationObservation
 from kvctl.dashboard.charts.ring_raster import layout_arcs
 from kvctl.dashboard.model.ring_walk import KeyWalk, walk_key
@@ -27,6 +26,7 @@ from kvctl.dashboard.widgets.node_rows import full_name
 from kvctl.dashboard.widgets.request_rows import OUTCOME_STYLES, format_replicas
 from kvctl.dashboard.widgets.ring_legend import describe_failure
 from kvctl.dashboard.widgets.ring_pane import Label, Line, RingOverlay, RingPicture
+from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl.text.width import clip
 
 NAME_WIDTH = 6

@@ -44,6 +44,11 @@ def cluster_status(
                 hints=0 if node.hints == () else None,
                 conflicts=None,
                 reason=reason,
+                marks_down=tuple(
+                    member
+                    for member, view in (node.gossip or {}).items()
+                    if view.liveness == "down"
+                ),
             )
         )
     return ClusterStatus(

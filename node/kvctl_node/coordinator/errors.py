@@ -15,10 +15,6 @@ from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.protocol.client_messages import FailureCause
 
-UNREACHABLE_HINT: Final = (
-    "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
-)
-
 
 def describe_reachable(plan: ReplicaPlan) -> str:
     """Describe how many replicas are reachable.

@@ -17,10 +17,9 @@ import random
 from typing import Final
 
 from kvctl_node.coordinator.base import CoordinatingNode, Origin, Reply, RequestCoordinator
-from kvctl_node.coordinator.errors import UNREACHABLE_HINT
 from kvctl_node.coordinator.linearizable.key_queues import lifetime_ms
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import FailureKind
+from kvctl_node.errors import UNREACHABLE_HINT, FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import (

@@ -32,7 +32,6 @@ from kvctl_node.coordinator.base import (
 from kvctl_node.coordinator.errors import (
     READS,
     REPAIRS,
-    UNREACHABLE_HINT,
     describe_reachable,
     describe_shortfall,
     find_rebuilding,
@@ -43,7 +42,7 @@ from kvctl_node.coordinator.read_repair import ReadRepair
 from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.recent_operations import RequestSubject
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import FailureKind
+from kvctl_node.errors import UNREACHABLE_HINT, FailureKind
 from kvctl_node.ports import Instant, Record
 from kvctl_node.protocol.client_messages import ClientGet, Failed, FailureCause, GetDone, RepairMode
 from kvctl_node.protocol.peer_messages import (

@@ -18,7 +18,6 @@ from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.errors import (
     READS,
     REPORTS,
-    UNREACHABLE_HINT,
     WRITES,
     describe_reachable,
     describe_required,
@@ -27,7 +26,7 @@ from kvctl_node.coordinator.errors import (
 )
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import ERROR_BY_FAILURE, FailureKind, StoreError
+from kvctl_node.errors import ERROR_BY_FAILURE, UNREACHABLE_HINT, FailureKind, StoreError
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
     ClientPut,

@@ -5,14 +5,15 @@ the forwarder. Responses are collected during a turn and counted after its commi
 about to be sent, so that their latency includes the disk. A batch is counted in one step.
 
 Failed attempts are also logged, as `requests_failed` events. The first failure after a quiet period
-is logged before its client gets the response, and later ones are summed up once per second.
+is logged before its client gets the response, and later ones are summed up once per second. The
+latest of those sums are also kept for the node's snapshot.
 """
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -27,7 +28,12 @@ from kvctl_node.protocol.client_messages import (
     FailureCause,
 )
 from kvctl_node.protocol.events import RequestsFailed
-from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S, RequestCounts
+from kvctl_node.protocol.request_counts import (
+    LATENCY_BOUNDS_S,
+    RECENT_S,
+    RecentFailures,
+    RequestCounts,
+)
 
 REPORT_INTERVAL_S: Final = 1.0
 """Minimum time between two `requests_failed` events."""
@@ -83,6 +89,8 @@ class _FailureReport:
 
     first_ms: int
     last_ms: int = 0
+    last_s: float = 0.0
+    """The monotonic time of the last failure."""
     unknown: int = 0
     causes: Counter[str] = field(default_factory=Counter)
     messages: dict[str, str] = field(default_factory=dict)
@@ -100,6 +108,8 @@ class RequestMeter:
         self._served: list[tuple[str, float, int]] = []
         self._failed: list[tuple[str, Failed]] = []
         self._report: _FailureReport | None = None
+        self._recent: deque[_FailureReport] = deque(maxlen=round(RECENT_S / REPORT_INTERVAL_S) + 2)
+        """The latest reports, including `_report`."""
         self.next_report_s = -math.inf
         """Earliest monotonic time at which failures are reported again."""
 
@@ -131,15 +141,18 @@ class RequestMeter:
             counts.latency_sum_s += latency_s * count
         self._served.clear()
         if self._failed:
-            self._count_failures(wall_ms)
+            self._count_failures(committed_s, wall_ms)
         if self._report is not None and committed_s >= self.next_report_s:
             self.next_report_s = committed_s + REPORT_INTERVAL_S
             self.report_failures()
         self.has_work = self._report is not None
 
-    def _count_failures(self, wall_ms: int) -> None:
-        report = self._report = self._report or _FailureReport(first_ms=wall_ms)
-        report.last_ms = wall_ms
+    def _count_failures(self, committed_s: float, wall_ms: int) -> None:
+        if self._report is None:
+            self._report = _FailureReport(first_ms=wall_ms)
+            self._recent.append(self._report)
+        report = self._report
+        report.last_ms, report.last_s = wall_ms, committed_s
         for operation, failed in self._failed:
             if failed.kind == FailureKind.INDETERMINATE:
                 self._counts[operation].unknown += 1
@@ -170,6 +183,14 @@ class RequestMeter:
                 message=report.messages[cause],
             )
         )
+
+    def recent_failures(self, now_s: float) -> RecentFailures | None:
+        """Return the failures of the last `RECENT_S`, or None if there were none."""
+        reports = [report for report in self._recent if now_s - report.last_s < RECENT_S]
+        if not reports:
+            return None
+        causes = sum((report.causes for report in reports), Counter[str]())
+        return RecentFailures(dict(causes), round((now_s - reports[-1].last_s) * 1000))
 
     def snapshot(self) -> dict[str, RequestCounts]:
         """Return the counts of each operation that has any."""

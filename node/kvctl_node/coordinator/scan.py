@@ -73,9 +73,8 @@ from kvctl_node.coordinator.base import (
     RequestCoordinator,
     UnfinishedRequest,
 )
-from kvctl_node.coordinator.errors import UNREACHABLE_HINT
 from kvctl_node.coordinator.scan_digests import DIGEST_RANGES_MAX, assign_hashes, find_unmatched
-from kvctl_node.errors import CORRUPTION_HINT, CorruptRecordError, FailureKind
+from kvctl_node.errors import CORRUPTION_HINT, UNREACHABLE_HINT, CorruptRecordError, FailureKind
 from kvctl_node.ports import Instant, Position
 from kvctl_node.protocol.client_messages import ClientScan, FailureCause, ScanDone
 from kvctl_node.protocol.events import ScanIncomplete

@@ -550,6 +550,7 @@ class Node:
             stale_requests=parts.replica_service.stale_requests,
         )
         snapshot.requests = self.meter.snapshot()
+        snapshot.recent_failures = self.meter.recent_failures(now.monotonic_s)
         snapshot.refused_messages = self.rejected_messages
         snapshot.management_requests = self.admin.requests_served
         snapshot.members = self.liveness_view(now)

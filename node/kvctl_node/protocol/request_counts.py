@@ -21,6 +21,16 @@ LATENCY_BOUNDS_S: Final[tuple[float, ...]] = (
 
 Snapshots and recordings refer to the buckets by position, so the bounds must never change.
 """
+RECENT_S: Final = 30
+"""The period that `RecentFailures` covers, give or take a second."""
+
+
+class RecentFailures(msgspec.Struct, frozen=True):
+    """The attempts that a node has rejected, or left with an unknown outcome, within `RECENT_S`."""
+
+    causes: dict[str, int]
+    """Number of attempts for each cause, such as `replica timeout`."""
+    latest_ms_ago: int
 
 
 class RequestCounts(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from __future__ import annotations
 import msgspec
 
 from kvctl_node.config import StorageConfig
-from kvctl_node.protocol.request_counts import RequestCounts
+from kvctl_node.protocol.request_counts import RecentFailures, RequestCounts
 
 
 class StorageStats(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,7 +78,7 @@ class PeerSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     """`prompt`, `late` (two round trips may exceed the replica timeout), `too late` (one may), or
     "" if the peer is unreachable."""
     commit_ms: int | None = None
-    """The duration of the peer's commits, as it last reported. None if the peer is unreachable."""
+    """The duration of the peer's commits, as it last reported. None if the peer is disconnected."""
 
 
 class MemberBelief(msgspec.Struct, frozen=True, kw_only=True):
@@ -231,6 +231,7 @@ class NodeSnapshot(msgspec.Struct, kw_only=True):
     requests: dict[str, RequestCounts] | None = None
     """The client requests answered since the node started, for each operation that had any, or
     None if the node does not report them."""
+    recent_failures: RecentFailures | None = None
     stale_requests: int = 0
     """Number of peer requests that were ignored because their deadline had passed."""
     refused_messages: int = 0

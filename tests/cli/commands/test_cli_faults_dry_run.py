@@ -18,7 +18,7 @@ from tests.support import simulated_store
 from tests.support.held_change import hold_change
 from tests.support.node_statuses import node_status
 from tests.support.simulated_store import SimulatedStore
-from tests.unit.analysis.health.injected_faults import slow_disk
+from tests.unit.health.injected_faults import slow_disk
 
 CONFIG = replace(
     simulated_store.CONFIG,

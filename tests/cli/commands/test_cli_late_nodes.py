@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from kvctl.cli.context import Invocation
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.lateness import with_lateness
 from kvctl.extensions.lab.engine.cluster import LabEngine
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.steps.settings import parse_settings
@@ -33,16 +32,17 @@ def measuring(engine: LabEngine, *, silent: Collection[str] = (), **peers: PeerS
     nodes = []
     for node in status.nodes:
         seen = {name: peers.get(name, PROMPT) for name in engine.config.names if name != node.id}
-        snapshot = None if node.id in silent else replace(node.snapshot, peers=seen)
-        nodes.append(replace(node, snapshot=snapshot))
+        if node.id in silent:
+            nodes.append(replace(node, state="unresponsive", snapshot=None))
+        else:
+            nodes.append(replace(node, snapshot=replace(node.snapshot, peers=seen)))
         for name in seen.keys() & peers.keys():
             views[node.id][name] = replace(
                 views[node.id][name],
                 pace=seen[name].pace.removeprefix("prompt"),
                 round_trip_ms=seen[name].round_trip_ms,
             )
-    timeout_ms = engine.config.timing.replica_timeout_ms
-    report = with_lateness(replace(status, nodes=tuple(nodes)), timeout_ms)
+    report = replace(status, nodes=tuple(nodes))
 
     def check_health(*, timeout_s: float) -> object:
         assert timeout_s > 0

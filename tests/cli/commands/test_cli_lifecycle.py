@@ -216,10 +216,9 @@ def test_status_and_doctor_report_active_faults_and_missing_sidecars(
     directory, config = open_cluster()
     autoscale = msgspec.structs.replace(config.autoscale, enabled=True)
     directory.save(msgspec.structs.replace(config, autoscale=autoscale))
-    checked = kvctl("status", "--check")
-    assert checked.code == 0
-    assert "active fault: f1 (cut: n1<>n2 " in checked.stderr
-    assert "the autoscaler has died" in checked.stderr
+    notes = kvctl("status").stderr
+    assert "active fault: f1 (cut: n1<>n2 " in notes
+    assert "the autoscaler has died" in notes
     document = kvctl("status", "-o", "json").document
     assert (document["faults"], document["missing"]) == (["f1"], ["autoscale"])
     supervised("doctor", [])

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.demos.command_executor import CommandResult, run_on_engine
+from kvctl.engine.reports import describe_unavailable
 from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.lab.engine.cluster import LabEngine
 from kvctl.extensions.lab.steps.session import Run
@@ -15,7 +16,7 @@ from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl.schemas.cluster import UnavailableKeyspace
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
-from tests.unit.analysis.health.injected_faults import between
+from tests.unit.health.injected_faults import between
 
 
 def cluster(*steps: str, nodes: int = 3) -> LabEngine:
@@ -119,32 +120,34 @@ def test_each_side_of_a_partition_is_described() -> None:
 def test_a_client_link_is_not_blamed_on_the_quorums(
     effect: dict[str, object], sentence: str, code: int
 ) -> None:
-    result = status(with_fault(cluster(), **effect), "--check-quorum")
-    assert sentence in result.stderr and "quorum" not in result.stderr
-    assert (result.code, result.stderr.count("warning:")) == (code, code)
+    engine = with_fault(cluster(), **effect)
+    stderr = status(engine).stderr
+    assert sentence in stderr and "quorum" not in stderr and "more requests" not in stderr
+    checked = status(engine, "--check-quorum")
+    assert (checked.code, checked.stderr.count("warning:")) == (code, code)
+    assert status(engine, "--check").code == code
 
 
-def test_only_the_check_mentions_a_ring_that_cannot_be_fetched() -> None:
+@pytest.mark.parametrize("effect", ["drop", "reset"])
+def test_keys_are_not_called_available_while_some_nodes_cannot_reply_to_clients(effect) -> None:
+    links = (("n1", CLIENT), ("n2", CLIENT))
+    engine = with_fault(cluster(), links=links, **{effect: True})
+    assert status(engine).stderr.endswith("requests may fail because f1 cuts client links\n")
+    checked = status(engine, "--check")
+    assert checked.stderr.endswith("--check failed: clients are cut off from n1,n2\n")
+    assert (checked.code, status(engine, "--check-quorum").code) == (1, 0)
+
+
+@pytest.mark.parametrize("error", [ClusterUnreachableError, InvalidRequestError])
+def test_a_ring_that_cannot_be_fetched_fails_only_a_check(error: type[Exception]) -> None:
     engine = cluster("crash n1")
-    engine.ring = Mock(side_effect=ClusterUnreachableError("no response"))
-    assert (status(engine).stderr, availability(engine)) == ("", None)
+    engine.ring = Mock(side_effect=error("no response"))
+    assert (status(engine).code, availability(engine)) == (0, None)
     checked = status(engine, "--check-quorum")
     assert (checked.code, checked.stderr) == (1, "warning: cannot fetch the ring: no response\n")
 
 
-def test_the_check_examines_the_ring_of_a_cluster_that_looks_healthy() -> None:
-    engine = cluster()
-    engine.ring = Mock(side_effect=ClusterUnreachableError("no response"))
-    assert status(engine, "--check-quorum").code == 1
-
-
-def test_an_unexpected_error_about_the_ring_fails_only_the_check() -> None:
-    engine = cluster("crash n1")
-    engine.ring = Mock(side_effect=InvalidRequestError("unknown request"))
-    assert (status(engine).code, status(engine, "--check-quorum").code) == (0, 2)
-
-
-def test_only_the_check_waits_longer_for_the_ring_than_for_the_nodes() -> None:
+def test_a_check_waits_longer_for_a_busy_node() -> None:
     engine = cluster("crash n1")
     engine.ring, engine.status = Mock(wraps=engine.ring), Mock(wraps=engine.status)
 
@@ -153,8 +156,8 @@ def test_only_the_check_waits_longer_for_the_ring_than_for_the_nodes() -> None:
         return [query.call_args.kwargs["timeout_s"] for query in (engine.status, engine.ring)]
 
     assert timeouts_s() == [1, 1]
-    assert timeouts_s("--check-quorum") == [1, 5]
-    assert timeouts_s("--timeout", "3s") == [3, 3]
+    assert timeouts_s("--check") == timeouts_s("--check-quorum") == [3, 3]
+    assert timeouts_s("--check", "--timeout", "2s") == [2, 2]
 
 
 def test_a_share_is_called_an_upper_bound_beside_a_slow_link() -> None:
@@ -195,7 +198,7 @@ def after_unlisted_cut(*links: tuple[str, str]) -> LabEngine:
 def test_a_cut_is_described_from_the_reports_of_the_nodes(links, sentence: str) -> None:
     engine = after_unlisted_cut(*links)
     checked = status(engine, "--check")
-    assert (checked.code, checked.stderr.splitlines()[0]) == (0, sentence)
+    assert (checked.code, checked.stderr.splitlines()[0]) == (1, sentence)
     as_json = status(engine, "-o", "json")
     assert as_json.stderr == ""
     assert as_json.document(["-o", "json"])["unreachable_links"] == [[*link] for link in links]
@@ -205,7 +208,8 @@ def test_a_failed_check_says_why() -> None:
     engine = cluster("crash n1", "crash n2", "pause n3", nodes=5)
     result = status(engine, "--check")
     assert result.code == 1
-    assert result.stderr.splitlines()[-1] == "--check failed: n1,n2 are dead; n3 is paused"
+    reasons = "--check failed: n1,n2 are dead; n3 is paused; no read quorum in "
+    assert result.stderr.splitlines()[-1].startswith(reasons)
     assert "--check failed" not in status(engine).stderr
     engine = cluster()
     engine.status = Mock(return_value=replace(engine.status(timeout_s=1), split="n1 disagrees"))
@@ -240,3 +244,21 @@ def test_an_engine_that_reports_its_own_outages_decides_the_check(
     engine = cluster(*(f"crash {name}" for name in crashed.split()))
     engine.status = Mock(return_value=replace(engine.status(timeout_s=1), unavailable=outages))
     assert (status(engine, "--check-quorum").code, availability(engine)) == (code, None)
+
+
+@pytest.mark.parametrize(
+    ("outages", "marks_down", "problems"),
+    [
+        ((), (), []),
+        ((OUTAGE,), (), [describe_unavailable(OUTAGE)]),
+        ((), ("n2",), ["n2 cannot reach n1"]),
+    ],
+)
+def test_the_check_needs_no_snapshots(outages, marks_down, problems: list[str]) -> None:
+    engine = cluster()
+    report = engine.status(timeout_s=1)
+    first, *others = (replace(node, snapshot=None) for node in report.nodes)
+    nodes = (replace(first, marks_down=marks_down), *others)
+    engine.status = Mock(return_value=replace(report, nodes=nodes, unavailable=outages))
+    result = status(engine, "--check", "-o", "json")
+    assert (result.code, result.document(["-o", "json"])["problems"]) == (len(problems), problems)

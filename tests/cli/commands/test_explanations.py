@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.health.availability import describe_exclusions
 from kvctl.cli.commands.gossip import (
     describe_suspicion_times,
     explain_suspicion_causes,
@@ -26,6 +25,7 @@ from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.health.availability import describe_exclusions
 from kvctl.paths import cluster_directory
 from kvctl.schemas.cluster import (
     BeliefDocument,

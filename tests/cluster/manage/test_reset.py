@@ -7,7 +7,6 @@ import time
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.cluster.repair import Replicas
 from kvctl_node.protocol.host_fault import MACHINE_FAULT, MachineFault
 from tests.support.waiting import attempts
 
@@ -109,5 +108,5 @@ def test_delete_all_deletes_siblings_and_counters(cluster):
     for node in cluster.nodes:
         client.put("k", node, blind=True, via=node, w=3)
     client.increment("counter", 1)
-    Replicas(cluster.directory).delete_all()
+    cluster.replicas.delete_all()
     assert list(client.scan(r=3)) == []

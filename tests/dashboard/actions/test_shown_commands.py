@@ -16,7 +16,6 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 from textual.widgets import Input
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.cli.app import find_command
 from kvctl.cli.parameters import RawValues
@@ -29,6 +28,7 @@ from kvctl.dashboard.command_line import SHELL_ONLY_COMMANDS, parse_command
 from kvctl.dashboard.model.partition_plan import connected_plan
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.health.multi_dc_quorum import with_data_centers
 from kvctl.text.command_hints import command_line
 from kvctl.text.shell_script import split_command_line
 from kvctl.text.width import cell_width

@@ -13,7 +13,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.observation import (
     NodeResponse,
     NodeSilent,
@@ -21,7 +20,7 @@ from kvctl.analysis.cluster_view.observation import (
     ProcessStatus,
 )
 from kvctl.analysis.cluster_view.reducer import reduce
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.api import Cluster
 from kvctl.cluster.processes import version_skew
 from kvctl.dashboard.feeds import live
@@ -31,6 +30,7 @@ from kvctl.dashboard.feeds.polling_rate import PollSchedule
 from kvctl.dashboard.feeds.process_lookup import ProcessLookup
 from kvctl.dashboard.model.range_map import RangeRole, range_roles
 from kvctl.engine.event_parsing import read_event
+from kvctl.health.node_states import Condition
 from kvctl_node import VERSION
 from kvctl_node.protocol.events import NodeEvent
 from tests.support.events import typed_event
@@ -97,7 +97,7 @@ def watch(cluster: Cluster, scenario: Callable[[Watcher], Awaitable[None]]) -> N
 
 def is_all_up(view: ClusterView) -> bool:
     """Return True if the view has three nodes and all are up."""
-    return len(view.nodes) == 3 and set(node_conditions(view).values()) == {Condition.UP}
+    return len(view.nodes) == 3 and set(view.assessment.conditions.values()) == {Condition.UP}
 
 
 def test_requests_from_other_clients_appear_once_with_their_replicas(cluster: Cluster) -> None:
@@ -269,7 +269,7 @@ def test_feed_reports_hints_and_quorum_settings(cluster: Cluster) -> None:
 
     async def scenario(watcher: Watcher) -> None:
         await asyncio.to_thread(cluster.kill, "n1")
-        await watcher.until(lambda view: node_conditions(view)["n1"] is Condition.DOWN)
+        await watcher.until(lambda view: view.assessment.conditions["n1"] is Condition.DOWN)
         for number in range(5):
             await asyncio.to_thread(client.put, f"key{number}", b"v")
         await watcher.until(lambda view: view.hints_total > 0)
@@ -295,7 +295,7 @@ def test_feed_reports_nodes_that_run_another_version(
             lambda view: {node.version for node in view.nodes.values()} == {VERSION}
         )
         await asyncio.to_thread(cluster.pause, "n2")
-        await watcher.until(lambda view: node_conditions(view)["n2"] is Condition.PAUSED)
+        await watcher.until(lambda view: view.assessment.conditions["n2"] is Condition.PAUSED)
         assert watcher.view.nodes["n2"].version == VERSION
         before = watcher.response_count("n1")
         await watcher.until(lambda view: watcher.response_count("n1") >= before + 2)

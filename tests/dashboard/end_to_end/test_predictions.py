@@ -21,7 +21,6 @@ from msgspec.structs import replace
 
 import kvctl
 from kvctl.analysis.cluster_view.observation import ProcessStatus
-from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.cli.app import find_command
 from kvctl.cli.registry import COMMANDS
 from kvctl.dashboard.actions.action import Action
@@ -30,6 +29,7 @@ from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.traffic import generator
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl.engine.capabilities import Capability
+from kvctl.health.request_model import RangeHealth
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.errors import StoreError

@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
-from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.ring_pane import RingPane
+from kvctl.health.request_model import RangeHealth
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import (

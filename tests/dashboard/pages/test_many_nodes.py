@@ -22,7 +22,10 @@ THIRTY = tuple(f"n{number}" for number in range(1, 31))
 
 def cluster_observations(names: tuple[str, ...]) -> list[Observation]:
     row = liveness_view(names, n7="down")
-    responses = (node_response(name, NOW_MS - 500, members=row) for name in names)
+    responses = []
+    for name in names:
+        peers = {peer: {"reachable": "n7" not in (name, peer)} for peer in names if peer != name}
+        responses.append(node_response(name, NOW_MS - 500, members=row, peers=peers))
     return [
         cluster_observation(names),
         *responses,

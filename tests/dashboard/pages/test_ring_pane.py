@@ -8,7 +8,6 @@ from itertools import pairwise
 from textual.app import App, ComposeResult
 from wcwidth import wcswidth
 
-from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import layout_arcs
 from kvctl.dashboard.widgets.ring_legend import Rim, scale_rim
 from kvctl.dashboard.widgets.ring_pane import (
@@ -18,6 +17,7 @@ from kvctl.dashboard.widgets.ring_pane import (
     RingPicture,
     draw_overlay,
 )
+from kvctl.health.request_model import RangeHealth
 from kvctl.text.width import clip
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 

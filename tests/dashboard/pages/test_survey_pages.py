@@ -12,7 +12,6 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.health.availability import predict_availability
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.feeds import survey as feed
 from kvctl.dashboard.feeds.base import FeedError
@@ -215,7 +214,7 @@ def test_repair_applies_to_all_nodes_if_the_merkle_page_is_empty() -> None:
 def test_a_partition_that_kvctl_did_not_inject_degrades_the_ranges() -> None:
     cut_off = survey(0, 10)
     reports = {**cut_off.reports, "n3": cut_off.reports["n3"]._replace(problem=None)}
-    outlook = predict_availability(view_of(cut_off._replace(reports=reports)))
+    outlook = view_of(cut_off._replace(reports=reports)).assessment.outlook
     assert outlook is not None
     assert (outlook.full, outlook.degraded) == (0, 3)
 

@@ -88,6 +88,7 @@ def test_snapshot_has_measurements_only_of_reachable_peers():
         (False, "", None),
     ]
     assert [peer.unanswered_ms for peer in peers] == [None, None, None, 0]
+    assert snapshot.peers["n5"].commit_ms == 0, "a stalled disk makes its node unreachable"
     assert all(0 < peer.heard_ms <= 100 for peer in peers)
     members = [snapshot.members[name] for name in snapshot.peers]
     assert [(member.pace, member.round_trip_ms) for member in members] == [

@@ -7,15 +7,14 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.observation import NodeResponse
-from kvctl.analysis.health.availability import cluster_outlook, request_model, ring_availability
-from kvctl.analysis.health.impairments import Impairments
-from kvctl.analysis.health.request_model import RequestModel
-from kvctl.analysis.health.verdict import verdict
+from kvctl.analysis.cluster_view.verdict import verdict
 from kvctl.dashboard.model.ring_walk import walk_key
-from kvctl.engine.lateness import describe_lateness, find_lateness
 from kvctl.extensions.simulated_cluster.network import LinkQuality
+from kvctl.health.assessment import assess
+from kvctl.health.availability import cluster_outlook, ring_availability
+from kvctl.health.evidence import Evidence, Layout
+from kvctl.health.lateness import describe_lateness, find_lateness
 from kvctl.schemas.cluster import BeliefDocument
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.scenarios.repair.helpers import events
@@ -44,11 +43,11 @@ def view_of(cluster, faults=()):
 
 
 def headline(view):
-    sides = {"": ring_availability(request_model(view))}
-    return verdict(view, node_conditions(view), sides).texts[0]
+    sides = {"": ring_availability(view.assessment.model)}
+    return verdict(view, sides).texts[0]
 
 
-def cluster_with_slow_links(mode, victims, others):
+def cluster_with_slow_links(mode, victims, others, *, hidden=False):
     """Return a cluster that has noticed slow links between two groups, and its model."""
     cluster = LateCluster(mode=mode)
     links = between(victims, others, 1.2) | between(others, victims, 1.2)
@@ -56,8 +55,9 @@ def cluster_with_slow_links(mode, victims, others):
     cluster.run_for(10)
     fault = {"id": "f1", "kind": "link", "links": [*links], "delay_ms": 1200}
     faults = [msgspec.convert(fault, LinkFault)]
-    impairments = Impairments.from_reports(snapshots_of(cluster), faults, frozenset(), 2000)
-    return cluster, RequestModel(cluster.ring, cluster.config.quorum, impairments)
+    snapshots, layout = snapshots_of(cluster), Layout(cluster.ring, cluster.config.quorum)
+    evidence = Evidence(dict.fromkeys(snapshots, "up"), snapshots, 2000, () if hidden else faults)
+    return cluster, assess(evidence._replace(layout=layout)).model
 
 
 def link_fault(*victims, **effect):
@@ -146,8 +146,8 @@ def test_a_short_header_does_not_count_the_fault_as_a_second_problem():
     cluster = LateCluster()
     cluster.slow_down("link", 0.7, "n2")
     view = view_of(cluster, faults=(link_fault("n2", delay_ms=700),))
-    sides = {"": ring_availability(request_model(view))}
-    longest, *_, shortest = verdict(view, node_conditions(view), sides).texts
+    sides = {"": ring_availability(view.assessment.model)}
+    longest, *_, shortest = verdict(view, sides).texts
     assert "f1 delays messages" in longest
     assert shortest.startswith("n2 is late") and "more" not in shortest
 
@@ -186,8 +186,9 @@ def test_write_event_lists_only_the_unreachable_primary_as_away():
     [(NAMES[:2], NAMES), (NAMES[:3], NAMES), (NAMES[:1], NAMES[2:])],
     ids=["two nodes", "three nodes", "some links"],
 )
-def test_prediction_matches_the_requests(mode, victims, others):
-    cluster, model = cluster_with_slow_links(mode, victims, others)
+@pytest.mark.parametrize("hidden", [False, True])
+def test_prediction_matches_the_requests(mode, victims, others, hidden):
+    cluster, model = cluster_with_slow_links(mode, victims, others, hidden=hidden)
     outlook = cluster_outlook(model)
     keys = {cluster.ring.partition_of(key): key for key in (b"k%d" % n for n in range(2000))}
     assert len(keys) == outlook.partitions

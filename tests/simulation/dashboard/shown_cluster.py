@@ -14,7 +14,7 @@ from unittest import mock
 
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import broken_links, serving_nodes
+from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, Observation
 from kvctl.analysis.keys.hinted_keys import HintedKeys, fetch_hinted_keys
 from kvctl.analysis.keys.key_conflict import to_key_conflict
@@ -112,7 +112,9 @@ class ShownCluster(ObservedCluster):
     async def _report(self, dashboard: Dashboard) -> None:
         view = self.poll()
         self.on_observation(
-            self._detector.check(self.admin, serving_nodes(view), broken_links(view), self.wall_ms)
+            self._detector.check(
+                self.admin, serving_nodes(view), view.assessment.links.broken, self.wall_ms
+            )
         )
         observations, self.unshown = self.unshown, []
         await dashboard.observe(*observations)

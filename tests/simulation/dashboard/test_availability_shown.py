@@ -16,19 +16,19 @@ from typing import NamedTuple
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import missed_polls, node_conditions
 from kvctl.analysis.cluster_view.observation import NodeResponse, NodeSilent, ProcessStatus
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.health.availability import predict_availability, view_caveats
-from kvctl.analysis.health.quorum_health import QuorumHealth, check_quorums
-from kvctl.analysis.health.verdict import verdict
+from kvctl.analysis.cluster_view.verdict import verdict
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.engine.reports import DEAD, PAUSED, UNRESPONSIVE, UP, ClusterStatus, build_node_status
 from kvctl.extensions.lab.tui.cluster_view import cluster_observation
 from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.extensions.simulated_cluster.network import LinkQuality
+from kvctl.health.assessment import Assessment
+from kvctl.health.checks import QuorumHealth, check_quorums
+from kvctl.health.status_report import assess_status
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
@@ -36,7 +36,7 @@ from kvctl_node.topology.active_ring import ActiveRing
 from tests.simulation.slow_nodes.applications import SimulatedAsyncClient, SimulatedEventLoop
 from tests.support.observed_cluster import ObservedCluster
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES
-from tests.unit.analysis.health.injected_faults import between, slow_disk
+from tests.unit.health.injected_faults import between, slow_disk
 
 pytestmark = pytest.mark.slow
 KEYS, TOLERANCE = 40, 0.2
@@ -112,7 +112,7 @@ class Trial:
             return UNRESPONSIVE, None
         return UP, host.node.snapshot(self.cluster.now)
 
-    def report(self) -> QuorumHealth:
+    def report(self) -> Assessment:
         """Return what `status` says, and give the same responses to the dashboard's view."""
         cluster, config = self.cluster, self.cluster.config
         nodes = tuple(build_node_status(spec, *self.poll(spec.name)) for spec in config.nodes)
@@ -128,24 +128,25 @@ class Trial:
         status = ClusterStatus(
             cluster="shop", quorum=config.quorum, epoch=1, nodes=nodes, in_force=self.faults
         )
-        return check_quorums(status, config, ActiveRing("n1", cluster.ring))
+        return assess_status(status, config, ActiveRing("n1", cluster.ring))
 
     def header(self) -> str:
         context = RenderContext(self.view, self.cluster.wall_ms, FeedKind.LIVE)
         nodes = [min(side) for side in context.sides] or [""]
         sides = {context.side_name(node): context.availability(node) for node in nodes}
-        return verdict(self.view, node_conditions(self.view), sides).texts[0]
+        return verdict(self.view, sides).texts[0]
 
 
 class Report(NamedTuple):
     status: QuorumHealth
+    caveats: tuple[str, ...]
     header: str
     header_shares: tuple[float, float]
     header_caveats: tuple[str, ...]
     has_missed_poll: bool
 
 
-def run_case(case: Case) -> tuple[list[Report], list[float]]:
+def run_case(case: Case, after_s: float = NOTICED_S) -> tuple[list[Report], list[float]]:
     """Return the reports made during the requests, and the shares of successful gets and puts."""
     trial, reports = Trial(case), []
     cluster = trial.cluster
@@ -163,10 +164,19 @@ def run_case(case: Case) -> tuple[list[Report], list[float]]:
         requests = asyncio.gather(*(succeeds(*r) for r in product((False, True), range(KEYS))))
         for _ in range(SPREAD_S):
             await asyncio.sleep(1)
-            health, outlook = trial.report(), predict_availability(trial.view)
+            health, outlook = trial.report(), trial.view.assessment.outlook
             shares = (1 - outlook.no_read / 64, 1 - outlook.no_write / 64)
-            caveats, missed = view_caveats(trial.view), missed_polls(trial.view)
-            reports.append(Report(health, trial.header(), shares, caveats, bool(missed)))
+            caveats, missed = trial.view.assessment.caveats, trial.view.assessment.missed_poll
+            reports.append(
+                Report(
+                    check_quorums(health),
+                    health.caveats,
+                    trial.header(),
+                    shares,
+                    caveats,
+                    bool(missed),
+                )
+            )
         return await requests
 
     new_loop = partial(SimulatedEventLoop, cluster.time)
@@ -176,7 +186,7 @@ def run_case(case: Case) -> tuple[list[Report], list[float]]:
             client.put(f"old:{index}", "v", w=3)
         trial.report()
         trial.inject()
-        cluster.run_for(NOTICED_S)
+        cluster.run_for(after_s)
         outcomes = runner.run(measure())
     return reports, [sum(outcomes[:KEYS]) / KEYS, sum(outcomes[KEYS:]) / KEYS]
 
@@ -184,7 +194,7 @@ def run_case(case: Case) -> tuple[list[Report], list[float]]:
 def check_case(case: Case) -> None:
     reports, observed = run_case(case)
     for report in reports:
-        assert bool(report.status.caveats) == bool(report.header_caveats) != case.is_exact
+        assert bool(report.caveats) == bool(report.header_caveats) != case.is_exact
         for shares in (report.status.shares, report.header_shares):
             for claimed, actual in zip(shares, observed, strict=True):
                 assert actual - claimed <= TOLERANCE, report
@@ -212,6 +222,13 @@ def test_the_shares_match_the_requests_or_are_upper_bounds(seed: int) -> None:
     check_case(draw_case(seed))
 
 
+@pytest.mark.parametrize("after_s", [2, 4, 8])
+def test_the_shares_are_upper_bounds_while_the_nodes_adapt_to_a_delay(after_s: float) -> None:
+    reports, observed = run_case(Case((between(NAMES[:3], NAMES, delay_ms=3000),)), after_s)
+    for shares in (reports[0].status.shares, reports[0].header_shares):
+        assert all(a - c <= TOLERANCE for c, a in zip(shares, observed, strict=True)), observed
+
+
 def test_nodes_that_miss_polls_beside_slow_disks_still_count() -> None:
     reports, (read, _) = run_case(Case((slow_disk("n1", 600), slow_disk("n2", 600))))
     assert read == 1
@@ -232,5 +249,5 @@ def test_the_shares_are_steady_while_peers_lose_and_regain_nodes_with_stalled_di
         health = trial.report()
         if second >= 30:
             headers.append(trial.header().partition("; ")[2])
-            shares.add(health.shares)
+            shares.add(check_quorums(health).shares)
     assert len(set(headers)) == len(shares) == 1, headers

@@ -16,6 +16,7 @@ from kvctl.analysis.keys import divergent_keys
 from kvctl.analysis.keys.divergent_keys import DivergentKeyFinder
 from kvctl.dashboard.model.sibling_clocks import count_conflicted_keys
 from kvctl.extensions.simulated_cluster.network import LinkQuality
+from kvctl.health.links import Links
 from kvctl_node.causality.dvvset import Sibling, decode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.core.admin import records
@@ -153,7 +154,7 @@ def test_writes_in_flight_are_not_listed() -> None:
 
 def test_a_key_that_both_sides_keep_overwriting_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = SearchedCluster(3)
-    monkeypatch.setattr(divergent_keys, "broken_links", lambda _: cluster.cut)
+    monkeypatch.setattr(Links, "broken", property(lambda _: frozenset(cluster.cut)))
     cluster.split(["n3"])
     for number in range(3):
         for via in ("n1", "n3"):

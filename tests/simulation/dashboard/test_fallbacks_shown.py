@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.health.availability import request_model, ring_availability
-from kvctl.analysis.health.quorum_summary import describe_quorum
-from kvctl.analysis.health.request_model import RangeHealth
 from kvctl.dashboard.model.ring_walk import walk_key
 from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl.health.availability import ring_availability
+from kvctl.health.quorum_summary import describe_quorum
+from kvctl.health.request_model import RangeHealth
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.topology.cluster_map import Phase
@@ -40,7 +40,7 @@ def test_a_joining_node_does_not_complete_a_predicted_write_quorum() -> None:
     view = cluster.watch(DETECTION_S, every_s=DETECTION_S)
     with Driver(cluster, seed=0) as driver, pytest.raises(StoreError):
         driver.client("client").put("k", "v", via="n1")
-    predicted = ring_availability(request_model(view))
+    predicted = ring_availability(view.assessment.model)
     assert {availability.writes for availability in predicted} == {RangeHealth.BROKEN}
 
 
@@ -58,6 +58,6 @@ def test_the_level_applies_in_a_single_named_data_center() -> None:
     view = cluster.watch(DETECTION_S, every_s=DETECTION_S)
     with Driver(cluster, seed=0) as driver:
         driver.client("client").put("k", "v")
-    predicted = ring_availability(request_model(view))
+    predicted = ring_availability(view.assessment.model)
     assert {availability.writes for availability in predicted} == {RangeHealth.DEGRADED}
     assert "R=2 W=2 local" in describe_quorum(view.quorum, view.ring, ())

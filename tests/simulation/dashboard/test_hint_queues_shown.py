@@ -7,11 +7,13 @@ run has injected. Neither passes through a node's status reports.
 from __future__ import annotations
 
 from collections import Counter
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.cluster.repair import hints_document
 from kvctl.dashboard.model.hint_queues import hint_queues
+from kvctl.engine.reports import ClusterStatus, build_node_status
 from kvctl_node.protocol.admin_messages import HINTS
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.simulation.dashboard.faulty_run import FAULTS, NOTICE_S, FaultyRun
@@ -32,7 +34,15 @@ def check(run: FaultyRun) -> set[str]:
         if queue.holder not in silent
     }
     nodes = cluster.admin
-    rows = hints_document(nodes, nodes.broadcast(HINTS), nodes.names).queues
+    snapshots = nodes.status(nodes.names)
+    statuses = tuple(
+        build_node_status(spec, cluster.view.nodes[spec.name].state, snapshots.get(spec.name))
+        for spec in cluster.config.nodes
+    )
+    status = ClusterStatus(cluster="c", quorum=cluster.quorum, epoch=1, nodes=statuses)
+    faults = tuple(cluster.view.faults.values())
+    engine = Mock(config=cluster.config, status=lambda timeout_s: status.with_details(faults, ()))
+    rows = hints_document(engine, nodes.broadcast(HINTS), nodes.names).queues
     assert {(row.holder, row.target): (row.count, row.state) for row in rows} == expected
     return {queue.state for queue in queues}
 

@@ -16,10 +16,10 @@ from typing import NamedTuple
 from kvctl.analysis.cluster_view.observation import Observation, ProcessStatus
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.engine.lateness import Lateness, find_lateness
 from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
+from kvctl.health.lateness import Lateness, find_lateness
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.protocol.client_messages import Failed
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent

@@ -19,7 +19,7 @@ from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.load_headline import load_headlines
 from kvctl.dashboard.widgets.time_axis import format_time_of_day
-from kvctl.engine.lateness import Lateness
+from kvctl.health.lateness import Lateness
 from tests.simulation.timeline.game_day import GameDay
 
 SEEDS, SEEDS_PER_TEST = 500, 10

@@ -33,7 +33,7 @@ def modules_after(statement: str) -> set[str]:
         ("kvctl.client", ("multiprocessing", "rich", "secrets", "sqlite3", "subprocess")),
         ("kvctl.extensions.pytest_plugin", (*NODE, "kvctl.errors")),
         ("kvctl.analysis.cluster_view.reducer", ("rich", "zmq")),
-        ("kvctl.analysis.health.availability", ("rich", "zmq")),
+        ("kvctl.health.availability", ("rich", "zmq")),
         ("kvctl_node.server", ("kvctl",)),
     ],
 )

@@ -8,10 +8,13 @@ import pytest
 
 from kvctl.cluster.hint_states import HintState
 from kvctl.cluster.monitoring.wait import check_noticed
-from kvctl.cluster.repair import _diagnose_hints
+from kvctl.cluster.repair import _are_stuck, hints_document
+from kvctl.engine.reports import ClusterStatus
+from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.admin_messages import FaultsAnswer, HintQueueRow, HintsAnswer
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
+from tests.support.node_statuses import node_status
 
 NAMES = ("n1", "n2")
 
@@ -41,5 +44,11 @@ def test_handoff_gives_up_on_any_cut_but_shows_only_a_visible_one(
     hidden: bool, state: HintState
 ) -> None:
     responses = {"n1": HintsAnswer(queues=(HintQueueRow(target="n2", count=1),))}
-    document, can_drain = _diagnose_hints(nodes_with_a_cut(hidden=hidden), responses, ["n1"])
-    assert (document.queues[0].state, can_drain) == (state, False)
+    nodes = nodes_with_a_cut(hidden=hidden)
+    snapshots, faults = nodes.status(), nodes.broadcast()["n1"].including_hidden
+    config = ClusterConfig(tuple(map(NodeSpec, NAMES)))
+    statuses = tuple(node_status(name, snapshot=snapshots[name]) for name in NAMES)
+    status = ClusterStatus(cluster="c", quorum=config.quorum, epoch=1, nodes=statuses)
+    engine = Mock(config=config, status=lambda timeout_s: status.with_details(faults, ()))
+    queues = hints_document(engine, responses, ["n1"]).queues
+    assert (queues[0].state, _are_stuck(engine, nodes, queues)) == (state, True)

@@ -9,6 +9,6 @@ The path of a `PUT /kv/{key}` request:
    `preconditions` handles `If-Match` and `If-None-Match`.
 4. `routes` calls the client, and `responses` turns the result or error into a response.
 
-`openapi` describes the API. The settings are in `kvctl.gateway.http_settings`, which does not need
-aiohttp, an optional dependency.
+`health` polls the nodes for `GET /health`, and `openapi` describes the API. The settings are in
+`kvctl.gateway.http_settings`, which does not need aiohttp, an optional dependency.
 """

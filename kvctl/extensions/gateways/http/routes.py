@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -13,13 +12,13 @@ from urllib.parse import unquote_to_bytes
 from aiohttp import web
 from msgspec import UNSET
 
-from kvctl.client.async_client import AsyncClient
 from kvctl.client.client import name_stale_option
 from kvctl.client.request import Page, ScanCursor
 from kvctl.client.results import KeyOnlyResult, PutResult
-from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl.errors import ExitCode
 from kvctl.extensions.gateways.http import inputs
 from kvctl.extensions.gateways.http.access import check_token, reject_web_pages
+from kvctl.extensions.gateways.http.health import PollingClient, check_health
 from kvctl.extensions.gateways.http.openapi import describe_api
 from kvctl.extensions.gateways.http.preconditions import (
     CONDITIONAL_HEADERS,
@@ -39,7 +38,7 @@ from kvctl.extensions.gateways.http.responses import (
     value_response,
 )
 from kvctl.gateway.settings import Access
-from kvctl.schemas.http import HttpHealthDocument, KeyPageDocument
+from kvctl.schemas.http import KeyPageDocument
 from kvctl.text.durations import parse_ttl
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
@@ -54,7 +53,6 @@ Operation = Callable[[web.BaseRequest], Awaitable[web.Response]]
 
 STALL_TIMEOUT_S: Final = 10.0
 """The time that a client has to send its headers, to send its body, or to read a response."""
-_HEALTH_TIMEOUT_S: Final = 1.0
 _CAS_TIMEOUT_S: Final = 5.0
 """The time for which a write is retried while its preconditions hold but the revision changes."""
 _JSON_EXPANSION: Final = 8
@@ -62,7 +60,7 @@ _JSON_EXPANSION: Final = 8
 MANAGEMENT_PATHS: Final = ("/health", "/openapi.json")
 
 
-class PagingClient(AsyncClient):
+class PagingClient(PollingClient):
     """A client that can resume a scan from a cursor."""
 
     _is_exempt = True  # Client link faults apply to the application's connection instead.
@@ -274,26 +272,7 @@ class HttpApi:
 
     async def _health(self, request: web.BaseRequest) -> web.Response:
         inputs.parse_query(request, ())
-        config = self.config
-        responding = sum(await asyncio.gather(*map(self._responds, config.names)))
-        if not responding:
-            raise ClusterUnreachableError(
-                f"no node of cluster {config.name!r} responded",
-                hint=f"run `kvctl -c {config.name} status` to see the state of each node",
-            )
-        total = len(config.names)
-        return json_response(
-            HttpHealthDocument(
-                "ok" if responding == total else "degraded", config.name, total, responding
-            )
-        )
-
-    async def _responds(self, node: str) -> bool:
-        try:
-            await self.client.status(node, timeout_s=_HEALTH_TIMEOUT_S)
-        except (UnavailableError, ClusterUnreachableError, InvalidRequestError):
-            return False  # a node that is still joining can be unknown to the client
-        return True
+        return json_response(await check_health(self.client, self.config))
 
     async def _openapi(self, request: web.BaseRequest) -> web.Response:
         return json_response(describe_api(self.config, requires_token=bool(self.access.secret)))

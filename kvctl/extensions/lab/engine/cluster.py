@@ -18,21 +18,18 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected, require_supported
 from kvctl.engine.key_copies import KeyCopies
-from kvctl.engine.lateness import with_lateness
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.protocols import LineSource, Membership, NodeLogs, Ring
 from kvctl.engine.reports import (
     DEAD,
-    JOINING,
-    LEAVING,
     PAUSED,
-    UP,
     ClusterStatus,
     NodeStatus,
     Rows,
     build_node_status,
+    responding_state,
 )
 from kvctl.errors import WaitTimeoutError
 from kvctl.extensions.lab.engine.client import LabClient
@@ -155,7 +152,6 @@ class LabEngine(Engine):
             nodes=nodes,
             linearizable=self.config.linearizable,
         )
-        status = with_lateness(status, self.config.timing.replica_timeout_ms)
         return status.with_details(self.faults(), ())
 
     def ring(self, *, timeout_s: float) -> Ring:
@@ -269,7 +265,7 @@ class LabEngine(Engine):
 
     def hints(self, *, timeout_s: float | None = None) -> HintsDocument:
         nodes = self._driver.admin
-        return hints_document(nodes, nodes.query_all(HINTS, NoArguments()), nodes.names)
+        return hints_document(self, nodes.query_all(HINTS, NoArguments()), nodes.names)
 
     def hold_hints(self, held: bool) -> HintsDocument:
         self._driver.step("hints", "hold" if held else "release")
@@ -341,5 +337,5 @@ def _node_status(spec: NodeSpec, snapshot: NodeSnapshot | None, host: Host) -> N
     """
     state = DEAD if host.node is None else PAUSED
     if snapshot is not None:
-        state = snapshot.state if snapshot.state in (JOINING, LEAVING) else UP
+        state = responding_state(snapshot)
     return build_node_status(spec, state, snapshot)

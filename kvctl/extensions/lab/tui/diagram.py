@@ -21,8 +21,6 @@ from rich.text import Text
 from textual.events import Click
 from textual.message import Message
 
-from kvctl.analysis.cluster_view.connectivity import connected_groups
-from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import LIFELINE, LINK, REPORTER, diagram_header, lane_cells
 from kvctl.dashboard.model.fault_summary import name_sides
 from kvctl.dashboard.widgets import glyphs
@@ -33,6 +31,8 @@ from kvctl.extensions.lab.steps.event_log import EntryKind, JournalEntry, Outage
 from kvctl.extensions.lab.steps.in_flight import InFlightMessage
 from kvctl.extensions.lab.steps.request_handlers import DEFAULT_CLIENT
 from kvctl.extensions.lab.steps.session import Run
+from kvctl.health.links import connected_groups
+from kvctl.health.node_states import Condition
 from kvctl.text.width import cell_width
 
 LABEL_WIDTH = 38

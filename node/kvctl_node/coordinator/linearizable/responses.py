@@ -9,16 +9,11 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import encode_context, encode_object
 from kvctl_node.causality.register import ACTOR, Proposal, decode_proposal
 from kvctl_node.coordinator.base import CoordinatingNode
-from kvctl_node.coordinator.errors import (
-    UNREACHABLE_HINT,
-    VOTES,
-    describe_shortfall,
-    shortfall_cause,
-)
+from kvctl_node.coordinator.errors import VOTES, describe_shortfall, shortfall_cause
 from kvctl_node.coordinator.put_responses import failure_kind_of
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import FailureKind, StoreError
+from kvctl_node.errors import UNREACHABLE_HINT, FailureKind, StoreError
 from kvctl_node.protocol.client_messages import (
     ClientPut,
     ClientUpdate,

@@ -112,7 +112,7 @@ def _build_peer_snapshot(liveness: PeerLiveness, peer: str, now: Instant) -> Pee
         unanswered_ms=liveness.ms_unanswered(peer, now),
         round_trip_ms=health.round_trip_ms if is_reachable else None,
         pace=health.pace.label if is_reachable else "",
-        commit_ms=round(health.commit_s * 1000) if is_reachable else None,
+        commit_ms=round(health.commit_s * 1000) if peer in liveness.connected else None,
     )
 
 

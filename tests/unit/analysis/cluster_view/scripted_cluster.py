@@ -77,6 +77,8 @@ def node_response(node: str, at_ms: int, **changes: Any) -> NodeResponse:
         if isinstance(changes.get(name), list)
     }
     roots = changes.pop("roots", {name: "same" for name in NAMES if name != node})
+    members = changes.get("members", {})
+    down = [name for name in members if members[name].get("state") == "down"]
     snapshot: dict[str, Any] = {
         "name": node,
         "pid": 4000 + int(node[1:]),
@@ -84,7 +86,7 @@ def node_response(node: str, at_ms: int, **changes: Any) -> NodeResponse:
         "state": "ok",
         "ring_epoch": 1,
         "quorum": {"n": 3, "r": 2, "w": 2, "mode": "sloppy"},
-        "peers": {name: {"reachable": True} for name in NAMES if name != node},
+        "peers": {name: {"reachable": name not in down} for name in NAMES if name != node},
         "keys": 120,
         "hints": 0,
         "conflicts": 0,

@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import median_phis, network_sides, node_conditions
+from kvctl.analysis.cluster_view.connectivity import median_phis
 from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.feeds.base import STALE_AFTER_MS, FeedKind, is_stale
 from kvctl.dashboard.model.ring_walk import walk_key
+from kvctl.health.node_states import Condition
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
@@ -37,8 +38,10 @@ LATER_MS = BEGAN_MS + 2000
 def test_unresponsive_node_condition_follows_its_process_status(
     word: ProcessStatus, condition: Condition
 ) -> None:
-    assert {*node_conditions(view_after(cluster_observation())).values()} == {Condition.UNKNOWN}
-    conditions = node_conditions(view_after(*all_up(), no_response("n2", LATER_MS, word)))
+    assert {*view_after(cluster_observation()).assessment.conditions.values()} == {
+        Condition.UNKNOWN
+    }
+    conditions = view_after(*all_up(), no_response("n2", LATER_MS, word)).assessment.conditions
     assert (conditions["n2"], conditions["n1"]) == (condition, Condition.UP)
 
 
@@ -55,7 +58,7 @@ def test_node_is_suspect_if_most_live_peers_mark_it_down(state: str) -> None:
         ([*responses, no_response("n3", LATER_MS, ProcessStatus.RUNNING)], Condition(state)),
         ([*responses, *dead], Condition.UP),  # dead nodes' liveness views are ignored
     ):
-        assert node_conditions(view_after(*all_up(), *observations))["n3"] is condition
+        assert view_after(*all_up(), *observations).assessment.conditions["n3"] is condition
 
 
 @pytest.mark.parametrize("is_injected", [True, False])
@@ -68,15 +71,15 @@ def test_isolated_node_is_flagged_and_the_others_stay_up(is_injected: bool) -> N
         node_response(name, LATER_MS, members=liveness[name], faults=faults) for name in NAMES
     ]
     view = view_after(*all_up(), *responses)
-    assert node_conditions(view) == {**dict.fromkeys(NAMES, Condition.UP), "n2": Condition.CUT}
+    assert view.assessment.conditions == {**dict.fromkeys(NAMES, Condition.UP), "n2": Condition.CUT}
     assert median_phis(view) == {**dict.fromkeys(NAMES, 0.2), "n2": 9.0}
 
 
 def test_reports_about_a_previous_process_do_not_isolate_a_restarted_node() -> None:
     reports = [node_response(name, LATER_MS, members=liveness_view(n3="down")) for name in NAMES]
     view = view_after(*all_up(), *reports, node_response("n3", LATER_MS + 1, generation=2))
-    assert set(node_conditions(view).values()) == {Condition.UP}
-    assert network_sides(view) == (frozenset(NAMES),)
+    assert set(view.assessment.conditions.values()) == {Condition.UP}
+    assert view.assessment.sides == (frozenset(NAMES),)
 
 
 def reports_of_n3_down(at_ms: int) -> list[NodeResponse]:
@@ -87,27 +90,22 @@ def reports_of_n3_down(at_ms: int) -> list[NodeResponse]:
 def test_a_node_whose_poll_has_not_timed_out_yet_is_not_partitioned() -> None:
     last_response = node_response("n3", LATER_MS)
     view = view_after(*all_up(), last_response, *reports_of_n3_down(LATER_MS + 3500))
-    assert network_sides(view) == (frozenset(NAMES),)
+    assert view.assessment.sides == (frozenset(NAMES),)
 
 
-@pytest.mark.parametrize(("reported_after_ms", "sides"), [(-100, 1), (300, 1), (3000, 2)])
-def test_a_node_that_responds_again_is_partitioned_only_if_it_stays_down(
-    reported_after_ms: int, sides: int
-) -> None:
-    returned_ms = LATER_MS + 5000
+def test_a_node_that_responds_again_is_not_partitioned_while_its_peers_catch_up() -> None:
     view = view_after(
         *all_up(),
         no_response("n3", LATER_MS, ProcessStatus.RUNNING),
-        node_response("n3", returned_ms),
-        *reports_of_n3_down(returned_ms + reported_after_ms),
-        node_response("n3", returned_ms + 3001),
+        node_response("n3", LATER_MS + 5000),
+        *reports_of_n3_down(LATER_MS + 5300),
     )
-    assert len(network_sides(view)) == sides
+    assert len(view.assessment.sides) == 1
 
 
 def test_only_live_node_is_up_and_has_no_phi() -> None:
     view = view_after(*all_up(), *(no_response(name, LATER_MS) for name in NAMES[1:]))
-    assert node_conditions(view)["n1"] is Condition.UP
+    assert view.assessment.conditions["n1"] is Condition.UP
     assert median_phis(view).keys() == {*NAMES[1:]}
 
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kvctl.analysis.cluster_view.observation import Observation, OperationObservation, ProcessStatus
 from kvctl.analysis.cluster_view.reducer import reduce
-from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX, REFUTATION_MS, STATE_CHANGES_MAX, Rates
+from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX, STATE_CHANGES_MAX, Rates
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl_node.config import QuorumConfig
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -21,7 +21,6 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     cluster_observation,
     cut_fault,
     event,
-    liveness_view,
     no_response,
     node_response,
     put_observation,
@@ -181,26 +180,6 @@ def test_a_blackout_begins_only_when_every_node_has_been_polled() -> None:
     assert (view.is_blacked_out, view.blackouts) == (False, ())
     view = reduce(view, no_response("n1", LATER_MS))
     assert (view.is_blacked_out, view.blackouts) == (True, (Span(LATER_MS, LATER_MS),))
-
-
-@pytest.mark.parametrize(
-    ("after_ms", "age_ms", "is_lost"),
-    [
-        (REFUTATION_MS - 1, 5000, False),
-        (REFUTATION_MS, 5000, True),
-        (2500, 5000, False),
-    ],
-)
-def test_a_link_is_lost_only_if_the_peers_own_outage_does_not_explain_the_report(
-    after_ms: int, age_ms: int, is_lost: bool
-) -> None:
-    view = view_after(
-        *all_up(BEGAN_MS),
-        no_response("n2", LATER_MS - 1, ProcessStatus.RUNNING),
-        node_response("n2", LATER_MS),
-        node_response("n1", LATER_MS + after_ms, members=liveness_view(age_ms=age_ms, n2="down")),
-    )
-    assert view.lost_links == ({("n2", "n1")} if is_lost else set())
 
 
 def test_removing_the_last_responding_node_begins_a_blackout_at_the_next_poll() -> None:

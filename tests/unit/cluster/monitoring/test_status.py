@@ -9,6 +9,7 @@ import pytest
 from kvctl.cluster.monitoring import status
 from kvctl.cluster.monitoring.status import _node_health, run_health_check
 from kvctl.cluster.state.process_registry import ClusterRun
+from kvctl.health.status_report import assess_status, with_lateness
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessState
 from kvctl_node.config import StorageConfig
@@ -74,5 +75,6 @@ def test_a_health_check_judges_commits_by_the_replica_timeout(
     }
     monkeypatch.setattr(status, "nodes_elsewhere", lambda *_: list(snapshots))
     monkeypatch.setattr(status, "_query_nodes", lambda *_: (snapshots, {}, {}))
-    nodes = run_health_check(directory, config, ClusterRun(), timeout_s=1).nodes
+    report = run_health_check(directory, config, ClusterRun(), timeout_s=1)
+    nodes = with_lateness(report, assess_status(report, config)).nodes
     assert {node.id: node.pace for node in nodes if node.pace} == {"n2": "too late"}

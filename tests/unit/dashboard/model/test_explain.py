@@ -5,10 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import node_conditions
-from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.merkle.merkle_diff import (
     KeyDiff,
@@ -25,6 +23,8 @@ from kvctl.dashboard.model.explanations import (
     explain_versions,
     merkle_path,
 )
+from kvctl.health.multi_dc_quorum import MultiDcQuorum
+from kvctl.health.node_states import Condition
 from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import HintQueueRow
@@ -45,7 +45,7 @@ NOW_MS = BEGAN_MS + 32_000
 
 
 def outage_explanation(view: ClusterView, name: str) -> str:
-    explanation = explain_outage(view, name, node_conditions(view)[name], NOW_MS)
+    explanation = explain_outage(view, name, view.assessment.conditions[name], NOW_MS)
     assert explanation is not None
     return " ".join((explanation.question, *explanation.sentences))
 
@@ -160,7 +160,7 @@ def test_a_single_observer_and_an_outage_without_a_reason_are_described() -> Non
 
 def test_healthy_node_has_no_outage_explanation() -> None:
     view = view_after(*all_up())
-    assert explain_outage(view, "n1", node_conditions(view)["n1"], NOW_MS) is None
+    assert explain_outage(view, "n1", view.assessment.conditions["n1"], NOW_MS) is None
 
 
 def test_version_skew_is_explained_only_if_a_node_runs_another_version() -> None:

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.analysis.cluster_view.connectivity import reachability
 from kvctl.dashboard.model.partition_plan import BRIDGE, PRESETS, PartitionPlan, connected_plan
 from kvctl.engine.link_selectors import parse_links, partition_links
+from kvctl.health.links import reachability
 
 NAMES = ("n1", "n2", "n3", "n4", "n5")
 

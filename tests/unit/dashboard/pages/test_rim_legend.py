@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.health.request_model import (
+from kvctl.dashboard.widgets.ring_legend import Rim, describe_failure, rim_legend
+from kvctl.health.request_model import (
     AVAILABLE,
     UNAVAILABLE,
     RangeAvailability,
     RangeHealth,
     ReadAvailability,
 )
-from kvctl.dashboard.widgets.ring_legend import Rim, describe_failure, rim_legend
 
 WRITE_ONLY = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.FALLBACK_KEYS)
 READ_ONLY = RangeAvailability(RangeHealth.BROKEN, ReadAvailability.ALL)

@@ -6,17 +6,11 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple
 
-from kvctl.analysis.cluster_view.connectivity import missed_polls, observed_lateness
-from kvctl.analysis.cluster_view.observation import ProcessStatus
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
-from kvctl.analysis.cluster_view.unreachable_links import describe_unreachable_links
-from kvctl.analysis.health.availability import (
-    Ranges,
-    describe_availability,
-    predicted_keys,
-    view_caveats,
-)
-from kvctl.analysis.health.caveats import fault_caveats
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.health.availability import Ranges, describe_availability, predicted_keys
+from kvctl.health.caveats import fault_caveats
+from kvctl.health.links import describe_unreachable_links
+from kvctl.health.node_states import Condition
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import describe_state, format_names
 from kvctl.text.plural import pluralize
@@ -35,13 +29,11 @@ class Verdict(NamedTuple):
     texts: list[str]
 
 
-def verdict(
-    view: ClusterView, conditions: Mapping[str, Condition], sides: Mapping[str, Ranges]
-) -> Verdict:
+def verdict(view: ClusterView, sides: Mapping[str, Ranges]) -> Verdict:
     """Name the problems, worst first. `sides` is as for `describe_availability`."""
     noun = "ranges" if view.is_last_write_wins else predicted_keys(view.linearizable)
     warnings = _group({name: _warning(view, name) for name in (_CLUSTER, *view.nodes)})
-    states = _group({name: _state(view, name, conditions[name]) for name in view.nodes})
+    states = _group({name: _state(view, name) for name in view.nodes})
     routine_states = {state: states[state] for state in ROUTINE_STATES if state in states}
     failed_states = {state: names for state, names in states.items() if state not in ROUTINE_STATES}
     keyspaces = [name for name in view.unavailable_keyspaces if name != view.keyspace]
@@ -58,11 +50,11 @@ def verdict(
     notices += [describe_state(names, state) for state, names in routine_states.items()]
     faults = list(fault_caveats(view.faults.values()))
     if len(sides) == 1:  # Otherwise, the partition accounts for the cuts.
-        notices += describe_unreachable_links(view.severed_links)
+        notices += describe_unreachable_links(view.assessment.links.unreachable)
         if unnamed := len(view.faults) - len(faults):
             faults.append(pluralize(unnamed, "other fault" if faults else "active fault"))
 
-    caveats = view_caveats(view)
+    caveats = view.assessment.caveats
     problems = failures + notices or ([] if faults else list(caveats))
     losses = describe_availability(sides, noun, is_exact=not caveats)
     if not (problems or faults or losses):
@@ -82,7 +74,7 @@ def verdict(
 
 def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[str]:
     """Return a clause each about the late nodes and the late links, if any."""
-    lateness, clauses = observed_lateness(view), []
+    lateness, clauses = view.assessment.lateness, []
     if names := [name for name in lateness.nodes if name not in except_for]:
         longest_ms = max(lateness.nodes[name].round_trip_ms for name in names)
         clauses.append(describe_state(names, f"late ({_format_roughly(longest_ms)})"))
@@ -123,14 +115,15 @@ def _join_clauses(cause: str, effect: str) -> str:
     return "; ".join(clause for clause in (cause, effect) if clause)
 
 
-def _state(view: ClusterView, name: str, condition: Condition) -> str:
+def _state(view: ClusterView, name: str) -> str:
     """Return the adjective for a node that is not simply up, or ""."""
-    node = view.nodes[name]
+    node, assessment = view.nodes[name], view.assessment
+    condition = assessment.conditions[name]
     if condition in (Condition.UP, Condition.CUT):
         return "" if node.snapshot.state == "ok" else node.snapshot.state
-    if node.process is ProcessStatus.RUNNING and name in observed_lateness(view).nodes:
+    if name in assessment.lateness.nodes:
         return ""  # A late node misses some polls and probes, and is described as late throughout.
-    return "not responding" if name in missed_polls(view) else condition.value
+    return "not responding" if name in assessment.missed_poll else condition.value
 
 
 def _warning(view: ClusterView, name: str) -> str:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.analysis.health.impairments import Impairments
+from kvctl.health.impairments import Impairments
 from kvctl_node.membership.pace import Pace
 from kvctl_node.protocol.link_fault import LinkFault
-from tests.unit.analysis.health.injected_faults import between, slow_disk
+from tests.unit.health.injected_faults import between, slow_disk
 
 NODES = ("n1", "n2", "n3")
 
 
-def impaired_by(*faults: LinkFault, measuring: tuple[str, ...] = NODES) -> Impairments:
-    return Impairments(NODES, faults=faults, measuring=frozenset(measuring))
+def impaired_by(*faults: LinkFault) -> Impairments:
+    return Impairments(NODES, faults=faults)
 
 
 @pytest.mark.parametrize(
@@ -24,9 +24,8 @@ def test_only_a_delay_of_the_probes_makes_a_peer_late(messages: str, late: objec
     assert impaired_by(between(["n1"], ["n2"], delay_ms=500, messages=messages)).late == late
 
 
-def test_a_slow_disk_is_noticed_only_if_its_node_measures_it() -> None:
+def test_a_slow_disk_makes_its_node_late() -> None:
     assert impaired_by(slow_disk("n1", 500)).late == {name: {"n1": Pace.LATE} for name in NODES}
-    assert impaired_by(slow_disk("n1", 500), measuring=("n2", "n3")).late == {}
 
 
 @pytest.mark.parametrize(("delay_ms", "answers"), [(999, True), (1000, False)])

@@ -5,12 +5,11 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.observation import ClusterObservation, ProcessStatus
-from kvctl.analysis.health.availability import request_model, ring_availability
-from kvctl.analysis.health.request_model import AVAILABLE, UNAVAILABLE, RangeHealth
-from kvctl.analysis.health.verdict import verdict
+from kvctl.analysis.cluster_view.verdict import verdict
 from kvctl.engine.status_warnings import StatusWarning
+from kvctl.health.availability import ring_availability
+from kvctl.health.request_model import AVAILABLE, UNAVAILABLE, RangeHealth
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
@@ -24,7 +23,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
 def test_the_short_verdict_keeps_the_words_of_a_warning() -> None:
     warning = StatusWarning("the network proxy is not running; run `kvctl up`", "n1")
     view = replace(view_after(*all_up()), reported_warnings=(warning,))
-    texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
+    texts = verdict(view, {"": (AVAILABLE,)}).texts
     assert set(texts) == {"n1: the network proxy is not running"}
 
 
@@ -35,23 +34,23 @@ def test_the_verdict_and_the_ring_account_for_allow_stale() -> None:
             for item in all_up()
         )
     )
-    model = request_model(view, without=("n1", "n2"))
+    model = view.assessment.preview(without=("n1", "n2")).model
     ranges = ring_availability(model)
     assert min(item.health for item in ranges) is RangeHealth.DEGRADED
-    texts = verdict(view, node_conditions(view), {"": ranges}).texts
+    texts = verdict(view, {"": ranges}).texts
     assert all("may be stale" in text for text in texts)
 
 
 def test_a_late_link_is_named() -> None:
     late = {"n2": {"reachable": True, "pace": "too late", "round_trip_ms": 3020}}
     view = view_after(*all_up(), node_response("n1", BEGAN_MS + 2000, peers=late))
-    severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
+    severity, texts = verdict(view, {"": (AVAILABLE,)})
     assert (severity, texts[-1]) == ("notice", "n1<>n2 is late (3s); requests may fail")
 
 
 def test_a_dead_node_is_a_failure_although_all_keys_are_available() -> None:
     view = view_after(*all_up(), no_response("n2", BEGAN_MS + 2000))
-    assert verdict(view, node_conditions(view), {"": (AVAILABLE,)}).severity == "failure"
+    assert verdict(view, {"": (AVAILABLE,)}).severity == "failure"
 
 
 @pytest.mark.parametrize(
@@ -71,15 +70,14 @@ def test_a_node_that_misses_polls_is_late_if_most_peers_get_its_responses(
         *(node_response(name, at_ms, peers=peers) for name in observers),
         no_response("n2", at_ms, ProcessStatus.RUNNING),
     )
-    texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
+    texts = verdict(view, {"": (AVAILABLE,)}).texts
     assert set(texts) == {f"{expected}; requests may fail"}
 
 
 def test_the_shortest_verdict_tells_a_total_outage_from_a_partial_one() -> None:
     view = view_after(*all_up())
-    conditions = node_conditions(view)
-    total = verdict(view, conditions, {"": (UNAVAILABLE, UNAVAILABLE)})
-    partial = verdict(view, conditions, {"": (UNAVAILABLE, AVAILABLE)})
+    total = verdict(view, {"": (UNAVAILABLE, UNAVAILABLE)})
+    partial = verdict(view, {"": (UNAVAILABLE, AVAILABLE)})
     assert total.severity == partial.severity == "failure"
     assert total.texts[-1] == "all keys are unavailable"
     assert partial.texts[-1] == "some keys are unavailable"
@@ -87,7 +85,7 @@ def test_the_shortest_verdict_tells_a_total_outage_from_a_partial_one() -> None:
 
 def test_a_rebuilding_node_is_only_a_notice() -> None:
     view = view_after(*all_up(), node_response("n2", BEGAN_MS + 2000, state="rebuilding"))
-    severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
+    severity, texts = verdict(view, {"": (AVAILABLE,)})
     assert (severity, texts[0]) == ("notice", "n2 is rebuilding; all keys are available")
 
 
@@ -96,16 +94,15 @@ def test_several_late_links_are_counted() -> None:
     view = view_after(
         *all_up(), node_response("n1", BEGAN_MS + 2000, peers={"n2": late, "n3": late})
     )
-    assert verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts[0].startswith("2 links")
+    assert verdict(view, {"": (AVAILABLE,)}).texts[0].startswith("2 links")
 
 
 def test_a_fault_is_counted_unless_a_partition_accounts_for_it() -> None:
     fault = cut_fault(("n1", "n2"))
     view = view_after(*all_up(), node_response("n1", BEGAN_MS + 2000, faults=[fault]))
-    conditions = node_conditions(view)
-    whole = verdict(view, conditions, {"": (AVAILABLE,)})
-    split = verdict(view, conditions, {"A": (AVAILABLE,), "B": (AVAILABLE,)})
-    assert all("1 active fault" in text for text in whole.texts)
+    whole = verdict(view, {"": (AVAILABLE,)})
+    split = verdict(view, {"A": (AVAILABLE,), "B": (AVAILABLE,)})
+    assert whole.texts[0].startswith("n1 cannot reach n2, 1 active fault")
     assert not any("active fault" in text for text in split.texts)
 
 
@@ -114,10 +111,10 @@ def test_a_one_way_cut_is_named_without_its_fault() -> None:
         return {peer: {"reachable": False, "unanswered_ms": 3000, "heard_ms": heard_ms}}
 
     one_end = (*all_up(), node_response("n1", BEGAN_MS + 2000, peers=waiting_for("n2", 100)))
-    assert not view_after(*one_end).lost_links, "n2 may have just resumed"
+    assert not view_after(*one_end).assessment.links.severed, "n2 may have just resumed"
     view = view_after(*one_end, node_response("n2", BEGAN_MS + 2000, peers=waiting_for("n1", 3500)))
-    assert view.lost_links == {("n1", "n2")}
-    texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
+    assert view.assessment.links.severed == {("n1", "n2")}
+    texts = verdict(view, {"": (AVAILABLE,)}).texts
     assert texts[0] == "n1 cannot reach n2; all keys are available"
 
 
@@ -131,5 +128,5 @@ def test_a_paused_node_is_not_merely_late() -> None:
         *(node_response(name, BEGAN_MS + 2000, peers=peers) for name in ("n1", "n3", "n4")),
         no_response("n2", BEGAN_MS + 2000, ProcessStatus.PAUSED),
     )
-    severity, texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)})
+    severity, texts = verdict(view, {"": (AVAILABLE,)})
     assert (severity, texts[0]) == ("failure", "n2 is paused; all keys are available")

@@ -5,16 +5,18 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kvctl.engine.lateness import describe_lateness, find_lateness, lateness_of, with_lateness
 from kvctl.engine.reports import ClusterStatus
+from kvctl.health.lateness import describe_lateness, find_lateness
+from kvctl.health.status_report import assess_status, with_lateness
 from kvctl.metrics.exposition import _metric_families
-from kvctl_node.config import QuorumConfig
+from kvctl_node.config import ClusterConfig, QuorumConfig, TimingConfig
 from kvctl_node.membership.pace import Pace
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
 from tests.support.node_statuses import node_status
 
 NODES = ("n1", "n2", "n3", "n4", "n10")
 TIMEOUT_MS = 1000
+CONFIG = ClusterConfig((), timing=TimingConfig(replica_timeout_ms=TIMEOUT_MS))
 LATE, TOO_LATE = Pace.LATE, Pace.TOO_LATE
 
 
@@ -30,7 +32,7 @@ def status_with(reports: dict[str, tuple[Pace, int]]) -> ClusterStatus:
 
     nodes = tuple(node_status(node, snapshot=snapshot(node)) for node in NODES)
     status = ClusterStatus(cluster="shop", quorum=QuorumConfig(3, 2, 2), epoch=1, nodes=nodes)
-    return with_lateness(status, TIMEOUT_MS)
+    return with_lateness(status, assess_status(status, CONFIG))
 
 
 def slow_disks(**commit_ms: int) -> dict[str, NodeSnapshot]:
@@ -43,7 +45,7 @@ def reported_by_n1(**peers: dict[str, object]) -> dict[str, NodeSnapshot]:
 
 
 def sentences(status: ClusterStatus) -> list[str]:
-    return list(describe_lateness(lateness_of(status, TIMEOUT_MS), len(NODES)))
+    return list(describe_lateness(assess_status(status, CONFIG).lateness, len(NODES)))
 
 
 @pytest.mark.parametrize(("third", "pace"), [(LATE, "late"), (TOO_LATE, "too late")])
@@ -69,7 +71,7 @@ def test_a_peer_that_few_nodes_find_late_makes_only_their_links_late() -> None:
 def test_a_link_is_not_blamed_while_one_of_its_ends_does_not_respond() -> None:
     status = status_with({"n1>n2": (TOO_LATE, 3000), "n3>n4": (LATE, 700)})
     nodes = tuple(node for node in status.nodes if node.id != "n2")
-    lateness = lateness_of(msgspec.structs.replace(status, nodes=nodes), TIMEOUT_MS)
+    lateness = assess_status(msgspec.structs.replace(status, nodes=nodes), CONFIG).lateness
     assert (lateness.nodes, lateness.links) == ({}, {("n3", "n4"): 700})
 
 
@@ -117,7 +119,7 @@ def test_the_metrics_report_slow_commits_that_no_peer_has_measured() -> None:
     snapshots = slow_disks(n1=5, n2=900)
     nodes = tuple(node_status(node, snapshot=snapshot) for node, snapshot in snapshots.items())
     status = ClusterStatus(cluster="shop", quorum=QuorumConfig(2, 2, 2), epoch=1, nodes=nodes)
-    families = _metric_families(with_lateness(status, TIMEOUT_MS))
+    families = _metric_families(with_lateness(status, assess_status(status, CONFIG)))
     metrics = {name: dict(samples) for name, _, _, samples in families}
     assert metrics["kvctl_node_late"] == {(("node", "n2"),): True}
     assert metrics["kvctl_commit_seconds"] == {(("node", "n1"),): 0.005, (("node", "n2"),): 0.9}

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
-from kvctl.analysis.health.impairments import Impairments
-from kvctl.analysis.health.request_model import (
+from kvctl.health.impairments import Impairments
+from kvctl.health.multi_dc_quorum import with_data_centers
+from kvctl.health.request_model import (
     AVAILABLE,
     UNAVAILABLE,
     RangeAvailability,
@@ -25,7 +25,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
-from tests.unit.analysis.health.injected_faults import between
+from tests.unit.health.injected_faults import between
 
 DEGRADED = RangeAvailability(RangeHealth.DEGRADED, ReadAvailability.ALL)
 READ_ONLY = RangeAvailability(RangeHealth.BROKEN, ReadAvailability.ALL)
@@ -46,7 +46,7 @@ def one_range(
 ) -> RequestModel:
     ring = PartitionMap(1, NO_PREVIOUS, members, (members[: quorum.n],))
     serving = tuple(name for name in members if name not in dead)
-    state = Impairments(serving, faults=faults, measuring=frozenset(serving), **states)
+    state = Impairments(serving, faults=faults, **states)
     return RequestModel(ring, quorum, state)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
+from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.ring.partition_map import PartitionMap

@@ -13,16 +13,16 @@ from hypothesis import strategies as st
 from msgspec import to_builtins
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
-from kvctl.analysis.health.availability import (
+from kvctl.health.availability import (
     Ranges,
     cluster_outlook,
     describe_availability,
     describe_side,
     ring_availability,
 )
-from kvctl.analysis.health.impairments import Impairments
-from kvctl.analysis.health.request_model import (
+from kvctl.health.impairments import Impairments
+from kvctl.health.multi_dc_quorum import with_data_centers
+from kvctl.health.request_model import (
     AVAILABLE,
     UNAVAILABLE,
     RangeAvailability,

@@ -3,25 +3,26 @@
 This is the only module that interprets faults for `availability`. It reduces each network fault to
 the time that a kind of message takes on a link, which is infinite if the message is always lost.
 A fault with `--first` ends by itself, so it is ignored.
+
+A hidden fault, or a real one, shows only in what the nodes measure. A measurement counts once it
+is beyond the replica timeout, because shorter ones also occur in a cluster that is merely busy.
 """
 
 from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise, permutations, product
 
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import (
-    RebuildingRanges,
-    delayed_disks,
-    reachability,
-    rebuilding_ranges,
-)
+from kvctl.health.evidence import Evidence
+from kvctl.health.lateness import Lateness
+from kvctl.health.links import reachability, unusable_links
+from kvctl.health.node_states import delayed_disks, is_throttling
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.membership.pace import COMMITS_PER_WRITE, Pace, next_pace
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
@@ -30,16 +31,8 @@ from kvctl_node.protocol.status import NodeSnapshot
 CLIENT_TIMEOUT_MS = 5000
 """The default timeout of kvctl's clients."""
 _REQUEST_MESSAGES = ("", "put", "put-ack", "get", "get-reply")
-
-
-def unusable_links(snapshots: Mapping[str, NodeSnapshot], peers: Collection[str]) -> set[Link]:
-    """Return the links to `peers` on which the responding nodes send no requests."""
-    return {
-        (name, peer)
-        for name, node in snapshots.items()
-        for peer in peers
-        if peer != name and not (peer in node.peers and node.peers[peer].reachable)
-    }
+_IN_TIME_LABELS = (Pace.PROMPT.label, Pace.LATE.label)
+RebuildingRanges = tuple[tuple[str, frozenset[int]], ...]
 
 
 @dataclass(frozen=True)
@@ -57,42 +50,65 @@ class Impairments:
     not_coordinating: frozenset[str] = frozenset()
     """The nodes that reject all client requests."""
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms
-    measuring: frozenset[str] = frozenset()
-    """The nodes whose release measures the pace of its peers."""
+    too_late: frozenset[Link] = frozenset()
+    """The links whose measured round trip stays beyond the timeout."""
+    stalled: frozenset[str] = frozenset()
+    """The nodes whose measured commits take longer than the timeout."""
+    unsettled: frozenset[Link] = frozenset()
+    """The links that a fault has made too late, but that the nodes have not measured yet.
+
+    Until they have, their probes may time out, so that fallback nodes take over for a while.
+    """
 
     @classmethod
-    def from_reports(
+    def from_evidence(
         cls,
-        snapshots: Mapping[str, NodeSnapshot],
-        faults: Iterable[LinkFault],
-        cut: frozenset[Link],
-        replica_timeout_ms: int,
-        silent: Mapping[str, NodeSnapshot] = {},
+        evidence: Evidence,
+        severed: frozenset[Link],
+        lateness: Lateness,
+        missed_poll: Collection[str],
     ) -> Impairments:
-        """Combine the snapshots of the responding nodes with the active faults.
+        """Combine the snapshots with the faults, and with the other parts of the assessment.
 
-        The `silent` nodes are running, but missed the poll. They serve the peers that reach them.
-        One whose commits are delayed is unreachable only at times, so just `cut` applies to it.
+        A node that has missed the poll serves the peers that reach it. One with a slow disk is
+        unreachable only at times, so its links count as working.
         """
-        lasting = tuple(replace(fault, hits=0) for fault in faults if not fault.first)
-        lost = cut | unusable_links(snapshots, silent.keys() - delayed_disks(lasting))
-        reached = {peer for name, peer in product(snapshots, silent) if (name, peer) not in lost}
-        snapshots = {**snapshots, **{name: silent[name] for name in silent if name in reached}}
-        full = {name for fault in lasting if fault.disk_full for name in fault.nodes or ()}
-        nodes = snapshots.items()
+        snapshots, timeout_ms = evidence.snapshots, evidence.replica_timeout_ms
+        active, planned = _lasting(evidence.faults), _lasting(evidence.planned_faults)
+        faults = active + planned
+        slow_disks = delayed_disks(faults).union(lateness.slow_disks)
+        refusing = (name for name, node in snapshots.items() if node.screening or node.blocked)
+        lost = severed | unusable_links(snapshots, {*missed_poll} - slow_disks | {*refusing})
+        reached = {
+            peer for name, peer in product(snapshots, missed_poll) if (name, peer) not in lost
+        }
+        nodes = dict(snapshots)
+        for name in filter(reached.__contains__, missed_poll):
+            nodes[name] = evidence.earlier_snapshots.get(name, NodeSnapshot())
+        full = {name for fault in faults if fault.disk_full for name in fault.nodes or ()}
+        too_late = _too_late_links(snapshots, active, timeout_ms)
         return cls(
-            tuple(snapshots),
+            tuple(nodes),
             lost,
-            lasting,
-            rebuilding_ranges(snapshots),
-            frozenset(name for name, node in nodes if name in full or not node.accepts_writes),
+            faults,
+            tuple(
+                (name, frozenset(node.unproven)) for name, node in nodes.items() if node.unproven
+            ),
             frozenset(
                 name
-                for name, node in nodes
+                for name, node in nodes.items()
+                if name in full or not (node.accepts_writes or is_throttling(node))
+            ),
+            frozenset(
+                name
+                for name, node in nodes.items()
                 if node.clock_disputed or node.screening or node.blocked
             ),
-            replica_timeout_ms,
-            frozenset(name for name, node in nodes if node.commit_ms is not None),
+            timeout_ms,
+            # A node with a slow disk still serves reads promptly while it gets no writes.
+            frozenset(link for link in too_late if slow_disks.isdisjoint(link)),
+            frozenset(name for name, ms in lateness.slow_disks.items() if ms >= timeout_ms),
+            _unsettled_links(snapshots, active, timeout_ms),
         )
 
     @cached_property
@@ -118,11 +134,10 @@ class Impairments:
         A node that finds all of its peers prompt has no entry.
         """
         late: defaultdict[str, dict[str, Pace]] = defaultdict(dict)
-        for node in self.measuring if self.faults else ():
+        for node in () if self._is_prompt else self.serving:
             for peer in self.reach[node]:
-                commit_ms = self._commit_ms[peer] if peer in self.measuring else 0
                 round_trip_ms = self.delay_ms("ping", node, peer, node)
-                response_ms = max(round_trip_ms, COMMITS_PER_WRITE * commit_ms)
+                response_ms = max(round_trip_ms, COMMITS_PER_WRITE * self._commit_ms[peer])
                 if pace := next_pace(Pace.PROMPT, response_ms, self.replica_timeout_ms):
                     late[node][peer] = pace
         return dict(late)
@@ -159,7 +174,7 @@ class Impairments:
         """Return whether all of `replicas` serve clients, and respond to each other in time."""
         if not self.open_to_clients.issuperset(replicas):
             return False
-        return not self.faults or (
+        return self._is_prompt or (
             self._erratic_links.isdisjoint(permutations((CLIENT, *replicas), 2))
             and all(self._commit_ms[name] < self._risky_delay_ms for name in replicas)
             and all(
@@ -167,6 +182,10 @@ class Impairments:
                 for link in permutations(replicas, 2)
             )
         )
+
+    @property
+    def _is_prompt(self) -> bool:
+        return not (self.faults or self.too_late or self.stalled)
 
     @property
     def _risky_delay_ms(self) -> float:
@@ -182,6 +201,8 @@ class Impairments:
             delay_ms = math.inf if is_lost else fault.delay_ms - fault.jitter_ms
             for link in fault.links:
                 delays[link, fault.messages] += delay_ms
+        for link in self.too_late:
+            delays[link, ""] = max(delays[link, ""], self.replica_timeout_ms / 2)
         return delays
 
     @cached_property
@@ -189,7 +210,7 @@ class Impairments:
         delays = Counter[str]()
         for fault in self.faults:
             delays.update(dict.fromkeys(fault.nodes or (), fault.disk_delay_ms or 0))
-        return delays
+        return delays | Counter(dict.fromkeys(self.stalled, self.replica_timeout_ms))
 
     @cached_property
     def _erratic_links(self) -> frozenset[Link]:
@@ -201,3 +222,48 @@ class Impairments:
             and (fault.loss or fault.delay_ms + fault.jitter_ms >= self._risky_delay_ms)
             for link in fault.links
         )
+
+
+def _lasting(faults: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
+    return tuple(replace(fault, hits=0) for fault in faults if not fault.first)
+
+
+def _probe_faults(faults: Iterable[LinkFault]) -> Iterator[tuple[frozenset[str], LinkFault]]:
+    """Yield each fault that delays probes, once for each of its links, with that link's ends."""
+    for fault in faults:
+        if fault.delay_ms and fault.messages in ("", "ping"):
+            yield from ((frozenset(link), fault) for link in fault.node_links)
+
+
+def _too_late_links(
+    snapshots: Mapping[str, NodeSnapshot], faults: Iterable[LinkFault], timeout_ms: int
+) -> set[Link]:
+    """Return the links, in both directions, on which no end measures a round trip in time."""
+    # The most by which a known fault can make a probe slower than a request.
+    excess_ms = Counter[frozenset[str]]()
+    for ends, fault in _probe_faults(faults):
+        excess_ms[ends] += fault.jitter_ms + (fault.delay_ms if fault.messages else fault.jitter_ms)
+    late: set[frozenset[str]] = set()
+    in_time: set[frozenset[str]] = set()
+    for name, node in snapshots.items():
+        for peer, report in node.peers.items():
+            if report.round_trip_ms is not None:
+                ends = frozenset((name, peer))
+                is_late = report.round_trip_ms - excess_ms[ends] >= timeout_ms
+                (late if is_late else in_time).add(ends)
+    return {link for first, second in late - in_time for link in ((first, second), (second, first))}
+
+
+def _unsettled_links(
+    snapshots: Mapping[str, NodeSnapshot], faults: Iterable[LinkFault], timeout_ms: int
+) -> frozenset[Link]:
+    round_trips_ms = Counter[frozenset[str]]()
+    for ends, fault in _probe_faults(faults):
+        round_trips_ms[ends] += fault.delay_ms
+    return frozenset(
+        (name, peer)
+        for name, node in snapshots.items()
+        for peer, report in node.peers.items()
+        if round_trips_ms[frozenset((name, peer))] >= timeout_ms
+        and (not report.reachable or report.pace in _IN_TIME_LABELS)
+    )

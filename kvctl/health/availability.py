@@ -1,4 +1,4 @@
-"""Read and write availability of the ring, for the dashboard and for `--dry-run`.
+"""Read and write availability of the ring, and the sentences that describe it.
 
 A **side** is the set of nodes that some node can reach. A range is available on a side if a request
 for it can succeed through at least one such node, which `request_model` decides.
@@ -9,24 +9,18 @@ their descriptions point that out if the cluster also has linearizable keys.
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, lru_cache
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.connectivity import (
-    Sides,
-    missed_polls,
-    observed_lateness,
-    serving_nodes,
-)
-from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
-from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.health.caveats import find_caveats, with_reasons
-from kvctl.analysis.health.impairments import Impairments
-from kvctl.analysis.health.request_model import (
+from kvctl.health.caveats import with_reasons
+from kvctl.health.links import Sides
+from kvctl.health.multi_dc_quorum import MultiDcQuorum
+from kvctl.health.request_model import (
     UNAVAILABLE,
     RangeAvailability,
     RangeHealth,
@@ -39,7 +33,6 @@ from kvctl.schemas.faults import ClusterOutlook, SideOutlook
 from kvctl.text.node_names import format_names, natural_order
 from kvctl.text.write_waits import WriteKind, write_wait
 from kvctl_node.config import QuorumConfig
-from kvctl_node.protocol.link_fault import LinkFault
 
 Ranges = tuple[RangeAvailability, ...]
 """The availability of each range of the ring."""
@@ -56,7 +49,15 @@ def _availability_by_side(model: RequestModel) -> Mapping[frozenset[str], Ranges
     reach = model.impairments.reach
     sides = distinct_sides(reach)
     groups = [frozenset(name for name in side if reach[name] == side) for side in sides]
-    return dict(zip(sides, zip(*range_availability(model, groups), strict=True), strict=True))
+    by_side = dict(zip(sides, zip(*range_availability(model, groups), strict=True), strict=True))
+    if unsettled := model.impairments.unsettled:  # The bound must hold whether or not they fail.
+        cut = model.impairments.cut | unsettled
+        meanwhile = dataclasses.replace(model.impairments, cut=cut, unsettled=frozenset())
+        alternatives = _availability_by_side(model._replace(impairments=meanwhile))
+        for side, group in zip(sides, groups, strict=True):
+            others = (alternatives[other] for other in {meanwhile.reach[name] for name in group})
+            by_side[side] = tuple(map(cache(best_of), zip(by_side[side], *others, strict=True)))
+    return by_side
 
 
 @lru_cache(maxsize=8)
@@ -111,54 +112,6 @@ def cluster_outlook(model: RequestModel) -> ClusterOutlook:
         no_read=sum(availability.reads is not ReadAvailability.ALL for availability in ranges),
         sides=tuple(_side_outlook(model, *side) for side in _availability_by_side(model).items()),
     )
-
-
-def request_model(
-    view: ClusterView,
-    *,
-    without: Collection[str] = (),
-    faults: Iterable[LinkFault] = (),
-    quorum: QuorumConfig | None = None,
-) -> RequestModel | None:
-    """Return the model of the cluster in `view`, or None if the ring is not known yet.
-
-    To preview a change, pass the nodes to remove (`without`), additional `faults` or a different
-    `quorum`.
-    """
-    if view.ring is None:
-        return None
-    impairments = Impairments.from_reports(
-        {name: view.nodes[name].snapshot for name in serving_nodes(view) if name not in without},
-        (*view.faults.values(), *faults),
-        view.lost_links,
-        view.replica_timeout_ms,
-        {name: last for name, last in missed_polls(view).items() if name not in without},
-    )
-    model = RequestModel(
-        view.ring,
-        quorum or view.quorum,
-        impairments,
-        view.is_last_write_wins,
-        transitional=view.transitional,
-        allow_stale=view.allow_stale,
-    )
-    return model.for_linearizable_keys() if "" in view.linearizable else model
-
-
-def view_caveats(view: ClusterView, faults: Iterable[LinkFault] = ()) -> tuple[str, ...]:
-    """Return the caveats of a prediction for the cluster in `view`, with additional `faults`."""
-    all_faults = (*view.faults.values(), *(replace(fault, id="this fault") for fault in faults))
-    return find_caveats(
-        all_faults, observed_lateness(view), serving_nodes(view), missed_polls(view)
-    )
-
-
-def predict_availability(
-    view: ClusterView, *, faults: Iterable[LinkFault] = ()
-) -> ClusterOutlook | None:
-    """Return the availability with additional `faults`, or None if the ring is unknown."""
-    model = request_model(view, faults=faults)
-    return None if model is None else cluster_outlook(model)
 
 
 def predicted_keys(linearizable: Sequence[str]) -> str:

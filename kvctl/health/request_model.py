@@ -29,8 +29,8 @@ from enum import IntEnum
 from functools import cached_property
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
-from kvctl.analysis.health.impairments import Impairments
+from kvctl.health.impairments import Impairments
+from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.sections import permits_stale_read

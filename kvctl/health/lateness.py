@@ -21,17 +21,31 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from statistics import median_low
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
-from msgspec import UNSET
-from msgspec.structs import replace
-
-from kvctl.engine.reports import ClusterStatus, NodeStatus, snapshots_of
-from kvctl.schemas.cluster import LateLinkDocument
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import natural_order, summarize_list
 from kvctl_node.membership.pace import LATE_LABELS, Pace, disk_pace
-from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
+
+
+class PeerMeasurement(Protocol):
+    """What a node has measured of one peer. `PeerSnapshot` describes the attributes."""
+
+    @property
+    def pace(self) -> str: ...
+    @property
+    def round_trip_ms(self) -> int | None: ...
+    @property
+    def commit_ms(self) -> int | None: ...
+
+
+class Measurements(Protocol):
+    """What a node has measured, according to its `NodeSnapshot` or to its events."""
+
+    @property
+    def commit_ms(self) -> int | None: ...
+    @property
+    def peers(self) -> Mapping[str, PeerMeasurement]: ...
 
 
 class LateNode(NamedTuple):
@@ -51,14 +65,19 @@ class Lateness(NamedTuple):
     links: Mapping[tuple[str, str], int]
     """The longer of the two ends' round trips, in milliseconds."""
 
+    @property
+    def slow_disks(self) -> dict[str, int]:
+        """The duration of the commits of each node whose disk is slow."""
+        return {name: node.round_trip_ms for name, node in self.nodes.items() if not node.observers}
 
-def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int) -> Lateness:
-    """Combine the measurements in the snapshots of the responding nodes."""
-    nodes = _find_slow_disks(snapshots, replica_timeout_ms)
-    reports: defaultdict[str, dict[str, PeerSnapshot]] = defaultdict(dict)
-    for observer, snapshot in snapshots.items():
+
+def find_lateness(observers: Mapping[str, Measurements], replica_timeout_ms: int) -> Lateness:
+    """Combine the measurements of the responding nodes."""
+    nodes = _find_slow_disks(observers, replica_timeout_ms)
+    reports: defaultdict[str, dict[str, PeerMeasurement]] = defaultdict(dict)
+    for observer, measured in observers.items():
         if observer not in nodes:
-            for name, report in snapshot.peers.items():
+            for name, report in measured.peers.items():
                 reports[name][observer] = report
     prompt = {name: _count(by_observer, Pace.PROMPT) for name, by_observer in reports.items()}
     most_prompt = max(prompt.values(), default=0)
@@ -69,21 +88,21 @@ def find_lateness(snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
             pace = Pace.TOO_LATE if is_too_late else Pace.LATE
             nodes.setdefault(name, LateNode(pace, median_low(late.values()), tuple(late)))
     in_order = {name: nodes[name] for name in sorted(nodes, key=natural_order)}
-    links = _find_late_links(reports, snapshots.keys() - nodes.keys())
+    links = _find_late_links(reports, observers.keys() - nodes.keys())
     return Lateness(in_order, links)
 
 
 def _find_slow_disks(
-    snapshots: Mapping[str, NodeSnapshot], replica_timeout_ms: int
+    observers: Mapping[str, Measurements], replica_timeout_ms: int
 ) -> dict[str, LateNode]:
     commits_ms: dict[str, int] = {}
     late_round_trips_ms: defaultdict[str, list[int]] = defaultdict(list)
-    for observer, snapshot in snapshots.items():
-        commits_ms[observer] = snapshot.commit_ms or 0
-        for name, report in snapshot.peers.items():
-            if name not in snapshots:
+    for observer, measured in observers.items():
+        commits_ms[observer] = measured.commit_ms or 0
+        for name, report in measured.peers.items():
+            if name not in observers:
                 commits_ms[name] = max(report.commit_ms or 0, commits_ms.get(name, 0))
-        for name, round_trip_ms in _late_round_trips_ms(snapshot.peers).items():
+        for name, round_trip_ms in _late_round_trips_ms(measured.peers).items():
             late_round_trips_ms[name].append(round_trip_ms)
             late_round_trips_ms[observer].append(round_trip_ms)
     nodes = {}
@@ -94,12 +113,12 @@ def _find_slow_disks(
     return nodes
 
 
-def _count(by_observer: Mapping[str, PeerSnapshot], pace: Pace) -> int:
+def _count(by_observer: Mapping[str, PeerMeasurement], pace: Pace) -> int:
     label = pace.label
     return sum(report.pace == label for report in by_observer.values())
 
 
-def _late_round_trips_ms(reports: Mapping[str, PeerSnapshot]) -> dict[str, int]:
+def _late_round_trips_ms(reports: Mapping[str, PeerMeasurement]) -> dict[str, int]:
     return {
         name: report.round_trip_ms
         for name, report in reports.items()
@@ -108,7 +127,7 @@ def _late_round_trips_ms(reports: Mapping[str, PeerSnapshot]) -> dict[str, int]:
 
 
 def _find_late_links(
-    reports: Mapping[str, Mapping[str, PeerSnapshot]], healthy_nodes: Collection[str]
+    reports: Mapping[str, Mapping[str, PeerMeasurement]], healthy_nodes: Collection[str]
 ) -> dict[tuple[str, str], int]:
     links: dict[tuple[str, str], int] = {}
     for name, by_observer in reports.items():
@@ -121,24 +140,6 @@ def _find_late_links(
     }
 
 
-def lateness_of(status: ClusterStatus, replica_timeout_ms: int) -> Lateness:
-    """Return `find_lateness` for the nodes that responded to a health check."""
-    return find_lateness(snapshots_of(status), replica_timeout_ms)
-
-
-def with_lateness(status: ClusterStatus, replica_timeout_ms: int) -> ClusterStatus:
-    """Return a copy of `status` that marks the late nodes and links."""
-    lateness = lateness_of(status, replica_timeout_ms)
-
-    def marked(node: NodeStatus) -> NodeStatus:
-        if (late := lateness.nodes.get(node.id)) is None:
-            return node
-        return replace(node, pace=late.pace.label, round_trip_ms=late.round_trip_ms)
-
-    links = tuple(LateLinkDocument(*link) for link in lateness.links.items())
-    return replace(status, nodes=tuple(map(marked, status.nodes)), late_links=links or UNSET)
-
-
 def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
     """Yield a sentence about each late node, and one about the late links.
 
@@ -147,7 +148,7 @@ def describe_lateness(lateness: Lateness, node_count: int) -> Iterator[str]:
     late = lateness.nodes
     if len(late) > 1 and 2 * len(late) > node_count:
         longest = format_duration(max(node.round_trip_ms for node in late.values()) / 1000)
-        disks = [name for name, node in late.items() if not node.observers]
+        disks = lateness.slow_disks
         cause = f", and the disk is slow on {summarize_list(disks)}" if disks else ""
         yield (
             f"{len(late)} of {node_count} nodes are late ({summarize_list(late)}): "

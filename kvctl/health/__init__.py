@@ -1,0 +1,20 @@
+"""The one assessment of a cluster, behind `status`, `hints`, `/health`, errors and the dashboard.
+
+A caller polls the nodes in its own way, collects the results as `Evidence`, and passes that to
+`assess`. Nothing here performs I/O, and no caller draws conclusions of its own from a snapshot.
+
+* `evidence`: the nodes' states and snapshots, the active faults, and the layout of the ring.
+* `assessment`: the `assess` function and its result.
+* `checks`: why `status --check` and `--check-quorum` fail, and what clients can still do.
+* `status_report`: the evidence in a `ClusterStatus`, and the assessment as part of that report.
+
+The parts of an assessment:
+
+* `node_states`: whether a node is up, from its process, its response and its peers' reports.
+* `lateness`: which nodes and links are late, from the nodes' measurements.
+* `links`: which nodes cannot reach each other.
+* `availability`: which ranges can still be read and written. `impairments` interprets the faults
+  and measurements, and `request_model` predicts the requests for one range.
+* `caveats`: why a prediction is only an upper bound.
+* `multi_dc_quorum` and `quorum_summary`: the quorums at a consistency level, and their sizes.
+"""

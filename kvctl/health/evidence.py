@@ -1,0 +1,55 @@
+"""The input of an assessment: what kvctl has observed of a cluster, without any conclusions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from kvctl.health.multi_dc_quorum import with_data_centers
+from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.topology.active_ring import ActiveRing
+
+NOT_POLLED = "unknown"
+"""The state of a node whose first poll has not ended."""
+
+
+class Layout(NamedTuple):
+    """The replicas of each token range, and the settings that decide how many a request needs."""
+
+    ring: PartitionMap
+    quorum: QuorumConfig
+    linearizable: tuple[str, ...] = ()
+    """The prefixes of the linearizable keys. The empty prefix matches every key."""
+    transitional: frozenset[str] = frozenset()
+    """The joining and leaving members, which are never fallback nodes."""
+    allow_stale: bool = False
+    is_last_write_wins: bool = False
+    """Whether any node can coordinate, and a write reads nothing, as in Cassandra."""
+
+    @classmethod
+    def from_config(cls, config: ClusterConfig, quorum: QuorumConfig, ring: ActiveRing) -> Layout:
+        quorum = with_data_centers(quorum, config.centers, config.level)
+        return cls(ring.map, quorum, config.linearizable, ring.transitional, config.allow_stale)
+
+
+class Evidence(NamedTuple):
+    """The result of polling every node."""
+
+    states: Mapping[str, str]
+    """Each node's state in configuration order: one of `NODE_STATES`, or `NOT_POLLED`."""
+    snapshots: Mapping[str, NodeSnapshot]
+    """The snapshot of each node that responded."""
+    replica_timeout_ms: int
+    faults: tuple[LinkFault, ...] = ()
+    """The active faults. The assessment redacts the hidden ones before it uses them."""
+    layout: Layout | None = None
+    """None if the ring is unknown, in which case no availability is predicted."""
+    earlier_snapshots: Mapping[str, NodeSnapshot] = {}
+    """The last snapshot of each other node, if the caller has polled it before."""
+    is_split: bool = False
+    """Whether the nodes' topologies contradict each other."""
+    planned_faults: tuple[LinkFault, ...] = ()
+    """For a preview, the faults to assess as if the nodes had already adapted to them."""
