@@ -49,6 +49,7 @@ from kvctl.extensions.pytest_plugin.factories import (
     NAMED_CLUSTERS,
     RUNNING,
     SHARED,
+    USES,
 )
 from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
@@ -64,8 +65,6 @@ if TYPE_CHECKING:
 kvctl_proc = factories.kvctl_proc()
 kvctl_client = factories.kvctl_client("kvctl_proc")
 kvctl_async_client = factories.kvctl_async_client("kvctl_proc")
-
-_USES = pytest.StashKey[FixtureUses]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -85,7 +84,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(SimulationSetup())
     config.stash[RUNNING] = {}
     config.stash[SHARED] = SharedClusters(config.stash[RUNNING])
-    config.stash[_USES] = FixtureUses(config.stash[SHARED])
+    config.stash[USES] = FixtureUses(config.stash[SHARED])
 
 
 @pytest.hookimpl(wrapper=True)
@@ -95,7 +94,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
     A named cluster waits for its turn, because an earlier fixture may set `KVCTL_HOME`. Otherwise,
     the reset would erase the user's own cluster of that name.
     """
-    uses = item.config.stash[_USES]
+    uses = item.config.stash[USES]
     uses.begin_test()
     if not isinstance(item, pytest.Function) or not (name := _declared_cluster_fixture(item)):
         return (yield)
@@ -124,7 +123,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
     """Stop applying `kvctl_env` on demand, and deselect the cluster after the last teardown."""
-    uses = item.config.stash[_USES]
+    uses = item.config.stash[USES]
     uses.on_use = None
     try:
         return (yield)
@@ -137,7 +136,7 @@ def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
 ) -> Generator[None, object, object]:
     """Record that a fixture may modify the shared clusters, or that it provides a cluster."""
-    shared, uses = request.config.stash[SHARED], request.config.stash[_USES]
+    shared, uses = request.config.stash[SHARED], request.config.stash[USES]
     shared.begin_fixture(request, fixturedef.argnames)
     with uses.setting_up(fixturedef, request), uses.selection.setting_up(request):
         value = yield
@@ -156,7 +155,7 @@ def pytest_runtest_makereport(
     """Add the state of the clusters that a failed test used to its report."""
     report = yield
     if report.failed and call.when == "call":
-        running, uses = item.config.stash[RUNNING], item.config.stash[_USES]
+        running, uses = item.config.stash[RUNNING], item.config.stash[USES]
         values = getattr(item, "funcargs", {})
         used: dict[Cluster, str] = {}
         # Iterate in reverse so that the first name wins. That is the cluster's own fixture, if the
@@ -196,7 +195,7 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
         def start(*args: Any, **arguments: Any) -> Cluster:
             arguments = options.with_common_options(request.config, arguments)
             started.append(running.enter_context(kvctl.Cluster(*args, **arguments)))
-            request.config.stash[_USES].selection.select(started[-1])
+            request.config.stash[USES].selection.select(started[-1])
             return started[-1]
 
         yield start
@@ -219,7 +218,7 @@ def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
     """
     from kvctl.extensions.pytest_plugin.environment import export  # noqa: PLC0415 - loads the cluster code
 
-    config, uses = request.config, request.config.stash[_USES]
+    config, uses = request.config, request.config.stash[USES]
     uses.on_use = None
     name = _declared_cluster_fixture(request.node)
     if name is None and uses.clusters:
@@ -239,7 +238,7 @@ def _kvctl_env_first(request: pytest.FixtureRequest) -> None:
 
     If the test declares no cluster, the `env` option takes effect when it first obtains one.
     """
-    uses, is_automatic = request.config.stash[_USES], options.is_on(request.config, "env")
+    uses, is_automatic = request.config.stash[USES], options.is_on(request.config, "env")
     if not is_automatic and "kvctl_env" not in request.fixturenames:
         return
     name = _declared_cluster_fixture(request.node)

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import kvctl
+from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.extensions.pytest_plugin.options import given, with_common_options
 from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
 
@@ -32,6 +33,7 @@ RUNNING = pytest.StashKey[dict[str, list["Cluster"]]]()
 
 
 SHARED = pytest.StashKey[SharedClusters]()
+USES = pytest.StashKey[FixtureUses]()
 
 CLUSTER_FIXTURES: dict[Callable[..., object], str | None] = {}
 """Maps each fixture function from a factory to the name of the fixture that provides its cluster,
@@ -62,7 +64,10 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
         config = request.config
         configured = given(config, "nodes", "replicas", "r", "w", "mode")
         arguments = with_common_options(config, configured | options)
-        with kvctl.Cluster(**arguments) as cluster:
+        # A named cluster would outlive the temporary home of the test's first cluster.
+        with config.stash[USES].selection.suspended():
+            cluster = kvctl.Cluster(**arguments)
+        with cluster:
             name = request.fixturename
             assert name is not None
             # Several modules may define a fixture with this name, each with its own cluster.

@@ -42,6 +42,16 @@ class Selection:
         self._selected, self._outside = {}, {}
 
     @contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Restore the variables during the block, except those that a fixture has changed."""
+        intact = {name: value for name, value in self._selected.items() if os.getenv(name) == value}
+        _assign({name: self._outside[name] for name in intact})
+        try:
+            yield
+        finally:
+            os.environ.update(intact)
+
+    @contextmanager
     def setting_up(self, request: pytest.FixtureRequest) -> Iterator[None]:
         """Apply the values that a wider-scoped fixture sets only to the tests without a cluster."""
         if request.scope == "function":

@@ -176,6 +176,19 @@ class TestOwnHome:
 def test_no_cluster_afterward(untouched):
     pass
 """
+NAMED_SECOND = """
+import os
+from kvctl.extensions.pytest_plugin import factories
+
+named_proc = factories.kvctl_proc(name="shop", nodes=1)
+
+def test_named(other_proc, named_proc):
+    try:
+        assert str(named_proc.home) == os.path.abspath("home")
+        assert os.environ["KVCTL_HOME"] == str(other_proc.home)
+    finally:
+        named_proc.down(purge=True)
+"""
 MOCKED = """
 from unittest.mock import Mock
 import kvctl, pytest
@@ -258,6 +271,13 @@ def test_a_named_cluster_is_in_the_home_that_an_earlier_fixture_sets(
             everyday.down(purge=True)
             if (tmp_path / "own").exists():
                 kvctl.Cluster(name="shop", home=tmp_path / "own").down(purge=True)
+    assert code == 0, output
+
+
+@pytest.mark.slow
+def test_a_named_cluster_is_not_in_the_temporary_home_of_an_earlier_one(project: Project) -> None:
+    project.write("tests/test_app.py", NAMED_SECOND)
+    code, output = project.pytest()
     assert code == 0, output
 
 
