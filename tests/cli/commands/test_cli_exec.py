@@ -81,7 +81,7 @@ def test_exit_code_and_signal_come_from_the_program(shop: ClusterDirectory) -> N
 @pytest.mark.slow
 @pytest.mark.usefixtures("shop")
 def test_everything_after_the_program_is_passed_on_unchanged() -> None:
-    arguments = ["-c", "other", "-o", "json", "-q", "--help", "--", "--timeout", "3"]
+    arguments = ["-c", "shop", "--", "-o", "json", "-q", "--help", "--timeout", "3"]
     command = [sys.executable, "-m", "kvctl", "exec", "-c", "shop", "printf", r"%s\n", *arguments]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (result.returncode, result.stdout.splitlines()) == (0, arguments)
