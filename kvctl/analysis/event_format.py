@@ -50,7 +50,14 @@ from kvctl_node.protocol.events import (
 OUTAGE_KINDS = frozenset(("member_suspected", "member_down", "peer_unreachable"))
 RECOVERY_KINDS = frozenset(("member_alive", "member_refuted", "peer_reachable"))
 _LIVENESS_KINDS = OUTAGE_KINDS | RECOVERY_KINDS
+_STATES = {"member_down": "down", "member_suspected": "suspect", "member_alive": "up"}
+"""The state in which each kind of event leaves a member, most severe first.
+
+Being up takes both a new heartbeat and direct contact, so neither report says that alone.
+"""
 PACE_KINDS = frozenset(("peer_late", "peer_prompt"))
+EXIT_REASONS = ("connection closed", "stopping")
+"""The reasons of `peer_unreachable` that mean that the peer's process has ended."""
 GROUP_GAP_MAX_MS = 10_000
 """The longest gap between consecutive events of a group."""
 
@@ -167,8 +174,7 @@ def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
     """
     if not liveness_subject(group[-1]):
         return group[0] if isinstance(group[0], _Counted) else group[-1]
-    kinds = ("member_down", "member_suspected", "member_alive")
-    return next((event for kind in kinds for event in group if event.kind == kind), group[0])
+    return next((event for kind in _STATES for event in group if event.kind == kind), group[0])
 
 
 def describe_events(group: Sequence[NodeEvent]) -> str:
@@ -251,18 +257,38 @@ def of_type(event_type: type[_Event], events: Iterable[NodeEvent]) -> list[_Even
     return [event for event in events if isinstance(event, event_type)]
 
 
+def split_by_state(group: Sequence[NodeEvent]) -> list[EventGroup]:
+    """Split an outage or a recovery into groups whose reporters have all reached the same state.
+
+    Being marked down comes seconds after being suspected, so one node can be in both groups.
+    """
+    down = [event for event in group if event.kind == "member_down"]
+    others = [event for event in group if event.kind != "member_down"]
+    decided = {event.node for event in others if event.kind in _STATES}
+    parts = (
+        [event for event in others if event.node in decided],
+        [event for event in others if event.node not in decided],
+        down,
+    )
+    return [part for part in parts if part]
+
+
+def liveness_state(group: Sequence[NodeEvent]) -> str:
+    """Return the state that the sentence about an outage or a recovery names."""
+    kind = described_event(group).kind
+    if kind in _STATES:
+        return _STATES[kind]
+    return "unreachable" if kind in OUTAGE_KINDS else "heard from again, but not yet up"
+
+
 def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
-    """Summarize several reports that one or more nodes are down or up."""
-    members, observers = set(map(liveness_subject, group)), {event.node for event in group}
-    subject = f"{format_names(members)} {'is' if len(members) == 1 else 'are'}"
-    if group[0].kind not in OUTAGE_KINDS:
-        return f"{subject} up  (reported by {format_names(observers)})"
-    down = {event.node for event in group if event.kind == "member_down"}
-    state = "down" if down else "suspect"
-    reason = outage_reason(group)
-    reporters = format_names(down or observers)
+    """Summarize several reports. Only the nodes that have reached the state count as reporters."""
+    members, kind = set(map(liveness_subject, group)), described_event(group).kind
+    reporters = {event.node for event in group if event.kind == kind or kind not in _STATES}
+    state, reason = liveness_state(group), outage_reason(group)
     summary = f"{state}: {reason}" if reason else state
-    return f"{subject} {summary}  (reported by {reporters})"
+    verb = "is" if len(members) == 1 else "are"
+    return f"{format_names(members)} {verb} {summary}  (reported by {format_names(reporters)})"
 
 
 def _describe_event(event: NodeEvent) -> str:

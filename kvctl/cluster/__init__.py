@@ -13,6 +13,8 @@ that kvctl records can be rebuilt.
         keys/                    CURVE keys of the nodes and the client
         lock                     held while a command modifies the cluster (`kvctl.paths.lock`)
         nodes/<n>/               a node's data, logs and exit record
+        operator.jsonl           the cluster's own log of actions, faults, changes and crashes
+        history/                 that log's open entries, and the events of removed nodes
         lost+found/              what recovery has set aside (`kvctl_node.storage.lost_found`)
 
 `engine` is the entry point, with one method per cluster operation. It takes the lock, loads the
@@ -34,6 +36,7 @@ The remaining modules:
 * `config`: applies and explains settings.
 * `membership`: bootstraps and decommissions nodes.
 * `faults`: injects network faults.
+* `history`: records faults, membership changes and crashes in the cluster's own log.
 * `monitoring`: health checks and wait conditions.
 * `warning_check`: repeats the checks of `status` for the dashboard.
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.

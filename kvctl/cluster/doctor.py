@@ -335,6 +335,11 @@ def _describe_stale_process(name: str, run: NodeRun) -> str:
     return f"{name} {verb}, but its registered process {run.pid} no longer exists"
 
 
+def _forget_process(state: LockedState, name: str) -> None:
+    state.notice_crashes()
+    state.record_exited([name])
+
+
 def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     for name in state.config.names:
         node_run = state.run.node(name)
@@ -352,7 +357,7 @@ def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Dia
                 name,
                 _describe_stale_process(name, node_run),
                 advice,
-                partial(state.record_exited, [name]),
+                partial(_forget_process, state, name),
             )
         elif actual is not None and actual != node_run.identity:
             yield Diagnosis(

@@ -146,11 +146,14 @@ class BuiltinEngine(Engine):
     # ------------------------------------------------------------------ inspection
 
     def status(self, *, timeout_s: float) -> ClusterStatus:
+        from kvctl.cluster.history.crashes import catch_up
         from kvctl.cluster.lifecycle.sidecars import missing_sidecars
         from kvctl.cluster.monitoring.status import run_health_check
 
         state = self._read_state()
         status = run_health_check(state.directory, state.config, state.run, timeout_s=timeout_s)
+        if any(node.pid is None for node in status.nodes):
+            catch_up(state.directory)
         missing = missing_sidecars(state) if status.runs else []
         return status.with_details(self._network().persisted_faults(), tuple(missing))
 
@@ -203,15 +206,17 @@ class BuiltinEngine(Engine):
         return NodeLogTails(self.open()[0], LOG_FILE, nodes)
 
     def events(self, *nodes: str) -> NodeLogs:
-        from kvctl.processes.logs import NodeLogTails
-        from kvctl_node.config.node_layout import EVENT_FILE
+        from kvctl.processes.logs import EventLogTails
 
-        return NodeLogTails(self.open()[0], EVENT_FILE, nodes)
+        return EventLogTails(self.open()[0], nodes)
 
     def events_and_actions(self, *nodes: str) -> NodeLogs:
+        from kvctl.cluster.history.crashes import catch_up
         from kvctl.processes.logs import tail_events_and_actions
 
-        return tail_events_and_actions(self.open()[0], nodes)
+        directory, _ = self.open()
+        catch_up(directory)
+        return tail_events_and_actions(directory, nodes)
 
     def running_pids(self) -> dict[str, int]:
         return {node: process.pid for node, process in self._read_state().processes().items()}

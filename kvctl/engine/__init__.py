@@ -24,7 +24,7 @@ Its arguments and results:
 * `node_selectors` and `link_selectors`: expand `n1,n2`, `@b` and `n1>n2` to nodes and links.
 * `faults`: the effect of a fault, and the results of injecting and healing one.
 * `fault_text`: describes a fault's links and effect.
-* `operator_events`: the events that record kills, pauses and other actions on nodes.
+* `operator_events`: the events of the cluster's own log, such as kills, faults and crashes.
 * `event_parsing`: reads the events of logs and recordings, from any release.
 * `restore_health`: heals all faults and starts all nodes, for `kvctl reset`.
 * `change_request`, `loss_estimate` and `execute_change`: a membership change, what it could lose,

@@ -80,7 +80,7 @@ def _fault_fields(document: Mapping[str, Any]) -> dict[str, Any]:
     fields = {name: document[name] for name in LinkFault.__struct_fields__ if document.get(name)}
     links = [link.split(">") for link in msgspec.convert(document.get("links"), list[str])]
     if not links:
-        fields["nodes"] = [document.get("member", document["node"])]
+        fields.setdefault("nodes", [document.get("member", document["node"])])
     return fields | {
         "id": document.get("fault"),
         "kind": document.get("fault_kind"),

@@ -1,4 +1,4 @@
-"""The events that record what kvctl did to a node, which the node itself cannot report.
+"""The events of the cluster's own log, which records the causes that no node can be relied on for.
 
     {"at": 1763878461123, "node": "(operator)", "generation": 0, "seq": 3,
      "kind": "operator_killed", "clock": {}, "member": "n2", "scheduled": false}
@@ -6,24 +6,23 @@
 An action on several nodes has one event for each, all with the same time. `scheduled` is true if
 the action ended a fault that was injected with `--for`.
 
-kvctl also records a `fault_lifted` event for a fault that it removes from the file of a node that
-is not running, unless a running node reports the end of that fault. Likewise, it records the
-`fault_set` event of a hidden fault that it reveals in, or removes from, the file of such a node.
+The log also has a `FaultSet` and a `FaultLifted` for each fault as a whole. In an old log, these
+have a `member` instead, and stand for the report of a node that was not running.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import Enum
 
-from kvctl_node.protocol.events import FaultLifted, FaultSet, MemberEvent, NodeEvent, types_by_kind
-from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.protocol.events import MemberEvent, NodeEvent, types_by_kind
 
 OPERATOR = "(operator)"
 """The `node` of these events. It is not a valid node name."""
 
 
 class OperatorAction(Enum):
-    """An action on a node. The name is its command, and the value is the kind of its event."""
+    """An action on a node. The name is its verb, and the value is the kind of its event."""
 
     KILL = "operator_killed"
     STOP = "operator_stopped"
@@ -31,6 +30,7 @@ class OperatorAction(Enum):
     PAUSE = "operator_paused"
     RESUME = "operator_resumed"
     WIPE = "operator_wiped"
+    REMOVE = "operator_removed"
 
     @property
     def past_tense(self) -> str:
@@ -40,7 +40,9 @@ class OperatorAction(Enum):
     def is_recovery(self) -> bool:
         return self in (OperatorAction.START, OperatorAction.RESUME)
 
-    def event(self, member: str, *, at_ms: int, seq: int, scheduled: bool = False) -> NodeEvent:
+    def event(
+        self, member: str, *, at_ms: int = 0, seq: int = 0, scheduled: bool = False
+    ) -> NodeEvent:
         """Return the event that records this action on `member`."""
         return _ACTION_EVENTS[self](member, scheduled, at_ms=at_ms, node=OPERATOR, seq=seq)
 
@@ -82,6 +84,53 @@ class OperatorWiped(ActionEvent, frozen=True, tag="operator_wiped"):
     template = "wiped {member}"
 
 
+class OperatorRemoved(ActionEvent, frozen=True, tag="operator_removed"):
+    template = "removed {member}"
+
+
+class ClusterStopped(NodeEvent, frozen=True, tag="cluster_stopped"):
+    """`kvctl down`. The stops of the nodes that were running follow it."""
+
+    template = "took the cluster down"
+
+
+class NodeCrashed(MemberEvent, frozen=True, tag="node_crashed"):
+    """An exit that no command caused. The event has the time at which kvctl noticed it."""
+
+    template = "noticed that {member} had crashed"
+    reason: str
+    """The error with which the node exited, or "" if it left none."""
+    last_seen_ms: int
+    """When the node last wrote to its logs, or 0 if they are gone."""
+
+
+class FaultHidden(NodeEvent, frozen=True, tag="fault_hidden"):
+    template = "injected the hidden fault {fault}"
+    fault: str
+    expires_ms: int | None
+
+
+class ChangeRequested(NodeEvent, frozen=True, tag="change_requested"):
+    template = "began a membership change for {requested_by}"
+    joining: Sequence[str]
+    leaving: Sequence[str]
+    lost: bool
+    """Whether the leaving nodes are force-removed."""
+    capacities: dict[str, float]
+    requested_by: str
+
+
+class ChangeCanceled(NodeEvent, frozen=True, tag="change_canceled"):
+    template = "canceled the membership change for {requested_by}"
+    requested_by: str
+
+
+class ChangeEnded(NodeEvent, frozen=True, tag="change_ended"):
+    template = "saw the membership change end: {outcome}"
+    outcome: str
+    """`completed`, `rolled back`, `stopped` after some of its steps, or `failed` to begin."""
+
+
 OPERATOR_EVENT_KINDS = types_by_kind(globals().values())
 """The type of each kind of event that kvctl logs."""
 _ACTION_EVENTS = {
@@ -89,23 +138,3 @@ _ACTION_EVENTS = {
     for kind, event_type in OPERATOR_EVENT_KINDS.items()
     if issubclass(event_type, ActionEvent)
 }
-
-
-def revealed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> FaultSet:
-    """Return the event that describes a fault in the file of `member` that was hidden until now."""
-    return FaultSet(fault, member, at_ms=at_ms, node=OPERATOR, seq=seq)
-
-
-def healed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> FaultLifted:
-    """Return the event that records the removal of a fault from the file of `member`."""
-    has_expired = fault.expires_ms is not None and fault.expires_ms <= at_ms
-    return FaultLifted(
-        member=member,
-        fault=fault.id,
-        fault_kind=fault.kind,
-        hits=fault.hits,
-        by="expired" if has_expired else "command",
-        at_ms=at_ms,
-        node=OPERATOR,
-        seq=seq,
-    )

@@ -96,7 +96,7 @@ class ClusterDirectory:
         self.durability_chosen_path = path / "durability-chosen"
         """The file that exists if `storage.durability` is deliberate, and not an old default."""
         self.operator_log_path = path / "operator.jsonl"
-        """The log of the kills, pauses and other actions on the cluster's nodes."""
+        """The cluster's own log of actions, faults, membership changes and crashes."""
         self.history_path = path / "history"
         """The directory for the rest of the cluster's history, such as removed nodes' events."""
         self.client_load_path = path / "client-load.jsonl"

@@ -10,7 +10,7 @@
 * `ports`: chooses and checks ports.
 * `logs` and `log_tail`: read the nodes' logs and events across rotations.
 * `former_logs`: keeps the events of removed nodes.
-* `operator_log`: records what kvctl did to the nodes.
+* `operator_log`: the file of the cluster's own log.
 * `client_load`: the log of what kvctl's own load generators saw.
 * `signal_deferral`: postpones signals until a critical section ends.
 * `polling`: the loop that waits for a condition.

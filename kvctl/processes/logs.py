@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
 from heapq import merge
 from operator import attrgetter
 
@@ -16,7 +17,9 @@ from kvctl.engine.event_parsing import read_event
 from kvctl.engine.node_selectors import select_nodes
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
-from kvctl.processes.log_tail import LogTail, read_lines
+from kvctl.processes.former_logs import EventTail, former_nodes
+from kvctl.processes.log_tail import LogTail
+from kvctl.text.node_names import split_list
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent
 
@@ -31,6 +34,21 @@ def peek_kind(line: bytes) -> str:
     return match[1].decode() if (match := _KIND.search(line)) else ""
 
 
+def logged_nodes(directory: ClusterDirectory, selectors: Sequence[str] = ()) -> list[str]:
+    """Return the current and former nodes that match `selectors`. Raises as `select_nodes` does."""
+    config, given = directory.load(), split_list(selectors)
+    former = [name for name in former_nodes(directory) if name not in config.names]
+    if not given:
+        return [*config.names, *former]
+    current = [selector for selector in given if selector not in former]
+    selected = select_nodes(config, current) if current else ()
+    return [*selected, *(name for name in former if name in given)]
+
+
+def _tail_events(directory: ClusterDirectory, name: str) -> LogTail:
+    return LogTail(directory.operator_log_path) if name == OPERATOR else EventTail(directory, name)
+
+
 def read_events(
     directory: ClusterDirectory, names: Iterable[str], *, containing: bytes = b""
 ) -> Iterator[NodeEvent]:
@@ -40,11 +58,10 @@ def read_events(
     """
 
     def node_events(name: str) -> Iterator[NodeEvent]:
-        is_node = name != OPERATOR
-        path = directory.node(name) / EVENT_FILE if is_node else directory.operator_log_path
-        for line in read_lines(path):
-            if containing in line and (event := read_event(line)) is not None:
-                yield event
+        with closing(_tail_events(directory, name)) as tail:
+            for line in tail.new_lines():
+                if containing in line and (event := read_event(line)) is not None:
+                    yield event
 
     return merge(*map(node_events, names), key=attrgetter("at_ms"))
 
@@ -82,10 +99,15 @@ class NodeLogTails:
         if time.monotonic() < self._next_refresh_s:
             return
         self._next_refresh_s = time.monotonic() + MEMBERSHIP_POLL_INTERVAL_S
-        names = select_nodes(self._directory.load(), self._selectors)
-        for name in names:
+        for name in self._select():
             if name not in self.by_name:
-                self.by_name[name] = LogTail(self._directory.node(name) / self._file)
+                self.by_name[name] = self._open(name)
+
+    def _select(self) -> Sequence[str]:
+        return select_nodes(self._directory.load(), self._selectors)
+
+    def _open(self, name: str) -> LogTail:
+        return LogTail(self._directory.node(name) / self._file)
 
     def close(self) -> None:
         """Close all files."""
@@ -93,8 +115,21 @@ class NodeLogTails:
             file.close()
 
 
+class EventLogTails(NodeLogTails):
+    """Tails of the selected nodes' event logs, including those of removed nodes."""
+
+    def __init__(self, directory: ClusterDirectory, selectors: Sequence[str] = ()) -> None:
+        super().__init__(directory, EVENT_FILE, selectors)
+
+    def _select(self) -> Sequence[str]:
+        return logged_nodes(self._directory, self._selectors)
+
+    def _open(self, name: str) -> LogTail:
+        return EventTail(self._directory, name)
+
+
 def tail_events_and_actions(directory: ClusterDirectory, selectors: Sequence[str]) -> NodeLogTails:
     """Tail the event logs of the selected nodes, and the entire operator log."""
-    tails = NodeLogTails(directory, EVENT_FILE, selectors)
+    tails = EventLogTails(directory, selectors)
     tails.by_name[OPERATOR] = LogTail(directory.operator_log_path)
     return tails

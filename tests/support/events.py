@@ -19,6 +19,7 @@ _BLANKS: dict[type, object] = {
     inspect.BoolType: False,
     inspect.ListType: [],
     inspect.DictType: {},
+    inspect.UnionType: None,
     inspect.TupleType: ["n1", 1],
 }
 

@@ -25,7 +25,7 @@ from kvctl.cli.registration import all_commands
 from kvctl.cli.registry import ALIASES, SUBCOMMAND_ALIASES
 from kvctl.demos.library import scenario_names
 from kvctl.demos.scenario import Scenario
-from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.engine.operator_events import OPERATOR_EVENT_KINDS
 from kvctl.errors import ExitCode
 from kvctl.extensions.lab.assertions.metrics import METRICS
 from kvctl.extensions.lab.steps.grammar import STEPS
@@ -81,7 +81,7 @@ def _names() -> Iterator[str]:
     yield from (f"exit-code {code.value} {code.name}" for code in ExitCode)
     yield from (f"metric {name}" for name in CLUSTER_METRICS)
     yield from (f"metric {metric.name}" for metric in NODE_METRICS)
-    yield from (f"event {kind}" for kind in (*EVENT_KINDS, *OPERATOR_KINDS))
+    yield from (f"event {kind}" for kind in (*EVENT_KINDS, *OPERATOR_EVENT_KINDS))
     yield from (f"demo {name}" for name in scenario_names())
     yield from (f"lab-step {name}" for name in STEPS)
     yield from (f"lab-measure {name}" for name in METRICS)

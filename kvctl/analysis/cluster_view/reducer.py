@@ -46,7 +46,6 @@ from kvctl.analysis.cluster_view.snapshot import (
     StateChange,
 )
 from kvctl.analysis.timeline.failure_periods import Span
-from kvctl.engine.operator_events import OPERATOR
 from kvctl.health.multi_dc_quorum import with_data_centers
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.config import QuorumConfig
@@ -387,11 +386,11 @@ def _could_only_deliver(view: ClusterView, response: NodeResponse, target: str) 
 
 
 def _on_event(view: ClusterView, event: NodeEvent) -> ClusterView:
-    if event.node == OPERATOR:
-        return view if event in view.events else _with_event(view, event)
     node = view.nodes.get(event.node)
+    if node is None:  # The event is from the cluster's own log, or from a removed node.
+        return view if event in view.events else _with_event(view, event)
     position = EventPosition(event.generation, event.seq)
-    if node is None or (node.last_event is not None and position <= node.last_event):
+    if node.last_event is not None and position <= node.last_event:
         return view
     nodes = {**view.nodes, event.node: replace(node, last_event=position)}
     return _with_event(replace(view, nodes=nodes), event)

@@ -104,7 +104,7 @@ def _markers(row: TimelineEntry, nodes: Collection[str]) -> tuple[dict[str, str]
     if isinstance(row, ClientRow):
         return {}, False
     group = row.events
-    if group[0].node == OPERATOR:
+    if all(event.node == OPERATOR for event in group):
         return {name: SUBJECT for event in group if (name := event_subject(event, nodes))}, False
     markers = {event.node: REPORTER for event in group if event.node in nodes}
     if row.subject in nodes:

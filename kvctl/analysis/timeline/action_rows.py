@@ -1,4 +1,4 @@
-"""The timeline's rows about the operator's actions and the injected faults."""
+"""The timeline's rows about actions on nodes, crashes, faults and membership changes."""
 
 from __future__ import annotations
 
@@ -7,15 +7,25 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 
 from kvctl.analysis.diagrams.space_time import TimelineRow
-from kvctl.analysis.event_format import describe_events
+from kvctl.analysis.event_format import describe_events, format_members, of_type
 from kvctl.analysis.timeline.fault_shapes import partition_groups
-from kvctl.analysis.timeline.interventions import Action, fault_label
+from kvctl.analysis.timeline.interventions import Action, change_label, fault_label
 from kvctl.engine.fault_text import format_effect, format_links
-from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.engine.operator_events import (
+    OPERATOR_KINDS,
+    ChangeCanceled,
+    ChangeEnded,
+    ChangeRequested,
+    NodeCrashed,
+)
+from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.events import FaultLifted
 from kvctl_node.protocol.link_fault import LinkFault
+
+_ENDINGS = {"expired": "{} expired", "removal": "{} ended with the removal of its node"}
+"""How a fault ended, by the `by` of its event, unless it was healed."""
 
 
 def action_rows(actions: Sequence[Action]) -> Iterator[TimelineRow]:
@@ -29,21 +39,44 @@ def action_rows(actions: Sequence[Action]) -> Iterator[TimelineRow]:
         first = action.events[0]
         end_ms = ends_ms[bisect_right(on_nodes_ms, first.at_ms)]
         reports = [event for event in action.events if event.at_ms < end_ms]
-        yield TimelineRow(action.at_ms, _describe(action), reports, first, until_ms=action.at_ms)
+        yield TimelineRow(
+            action.at_ms, describe_action(action), reports, first, until_ms=action.at_ms
+        )
 
 
-def _describe(action: Action) -> str:
-    first, fault = action.events[0], action.fault
-    if fault is None:
-        return describe_events(action.events)
-    if first.kind == "fault_set":
-        return escape_unprintable(f"injected {fault.id}: {_describe_fault(fault)}")
-    has_expired = isinstance(first, FaultLifted) and first.by == "expired"
-    ending = f"{fault.id} expired" if has_expired else f"healed {fault.id}"
-    return escape_unprintable(f"{ending}: {fault_label(fault)}")
+def describe_action(action: Action) -> str:
+    """Describe an action in one sentence that is safe to print."""
+    match first := action.events[0]:
+        case NodeCrashed():
+            text = _describe_crash(action)
+        case ChangeRequested():
+            text = f"membership change: {change_label(first)}  (requested by {first.requested_by})"
+        case ChangeCanceled():
+            text = f"membership change canceled  (requested by {first.requested_by})"
+        case ChangeEnded():
+            text = f"membership change {first.outcome}"
+        case FaultLifted():
+            ending = _ENDINGS.get(first.by, "healed {}").format(first.fault)
+            text = f"{ending}: {fault_label(action.fault)}" if action.fault else ending
+        case _ if action.fault:
+            text = f"injected {action.fault.id}: {describe_fault(action.fault)}"
+        case _:
+            return describe_events(action.events)
+    return escape_unprintable(text)
 
 
-def _describe_fault(fault: LinkFault) -> str:
+def _describe_crash(action: Action) -> str:
+    crashes = of_type(NodeCrashed, action.events)
+    reasons = "; ".join(dict.fromkeys(crash.reason for crash in crashes if crash.reason))
+    text = f"{format_members(crashes)} crashed" + (f": {reasons}" if reasons else "")
+    notes = ["last seen at this time"] if action.is_estimate else []
+    if delay_s := (crashes[0].at_ms - action.at_ms) // 1000:
+        notes.append(f"kvctl noticed {format_duration(delay_s)} later")
+    return f"{text}  ({'; '.join(notes)})" if notes else text
+
+
+def describe_fault(fault: LinkFault) -> str:
+    """Describe a fault with its links and its effect. The caller must escape the result."""
     if fault.kind == "partition" and (groups := partition_groups(fault)):
         return f"partition {' | '.join(sorted(map(format_names, groups)))}"
     text = fault_label(fault)

@@ -1,4 +1,8 @@
-"""The faults and recoveries that were injected into a cluster, according to its events."""
+"""The faults, actions, crashes and membership changes of a cluster, according to its events.
+
+The cluster's own log says what happened and when. The nodes' reports of a fault stand in for it in
+an old log, or if the command was interrupted before it could record the fault.
+"""
 
 from __future__ import annotations
 
@@ -7,25 +11,38 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-from kvctl.analysis.event_format import format_members
-from kvctl.engine.operator_events import OPERATOR_KINDS, ActionEvent
+from kvctl.analysis.event_format import format_members, of_type
+from kvctl.analysis.timeline.crash_times import date_crashes
+from kvctl.engine.operator_events import (
+    OPERATOR,
+    OPERATOR_EVENT_KINDS,
+    ActionEvent,
+    ChangeCanceled,
+    ChangeEnded,
+    ChangeRequested,
+    FaultHidden,
+    NodeCrashed,
+)
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.events import FaultLifted, FaultSet, NodeEvent, QuorumChanged
-from kvctl_node.protocol.link_fault import CLIENT, LinkFault, merge_fault_reports
+from kvctl_node.protocol.link_fault import CLIENT, REDACTED_KIND, LinkFault, merge_fault_reports
 
-INTERVENTION_KINDS = frozenset((*OPERATOR_KINDS, "fault_set", "fault_lifted"))
+INTERVENTION_KINDS = frozenset((*OPERATOR_EVENT_KINDS, "fault_set", "fault_lifted"))
 _HEAL_SPAN_MS = 1000
 """Faults that end within this time of each other share a label."""
 
 
 class Action(NamedTuple):
-    """An action on nodes, or the start or end of a fault, with the events that report it."""
+    """An action on nodes, a crash, or the start or end of a fault or of a membership change."""
 
     at_ms: int
     events: Sequence[NodeEvent]
+    """The events that report it. The first one says what kind of action it is."""
     fault: LinkFault | None = None
-    """The fault that started or ended, if the events describe it."""
+    """The fault that started or ended, if the events describe it. A hidden one is redacted."""
+    is_estimate: bool = False
+    """Whether `at_ms` is only the last sign of life before a crash that no peer reported."""
 
 
 class Intervention(NamedTuple):
@@ -61,53 +78,117 @@ def _quorum_changes(events: Iterable[NodeEvent]) -> Iterator[Intervention]:
 
 
 def find_actions(events: Iterable[NodeEvent]) -> list[Action]:
-    """Return the actions in time order.
+    """Return the actions in time order."""
+    events = list(events)
+    by_command = groupby(of_type(ActionEvent, events), attrgetter("at_ms", "kind"))
+    actions = [
+        *(
+            Action(crash.at_ms, crash.events, is_estimate=not crash.is_witnessed)
+            for crash in date_crashes(events)
+        ),
+        *(Action(at_ms, list(group)) for (at_ms, _), group in by_command),
+        *_fault_actions(events),
+        *(
+            Action(event.at_ms, [event])
+            for event in events
+            if isinstance(event, ChangeRequested | ChangeCanceled | ChangeEnded)
+        ),
+    ]
+    return sorted(actions, key=_position)
 
-    Every affected node reports a fault, and does so again when it restarts.
-    """
-    on_nodes = []
+
+def _position(action: Action) -> tuple[int, int]:
+    """Order by time, and then as in the cluster's log, where one command can add several."""
+    first = action.events[0]
+    return action.at_ms, first.seq if first.node == OPERATOR else 0
+
+
+def _fault_actions(events: Sequence[NodeEvent]) -> Iterator[Action]:
+    """Yield each fault's start and end. A node reports a fault again whenever it restarts."""
+    hidden = {event.fault: event for event in of_type(FaultHidden, events)}
     starts: dict[str, list[FaultSet]] = {}
     ends: dict[str, list[FaultLifted]] = {}
     for event in events:
-        if isinstance(event, ActionEvent):
-            on_nodes.append(event)
-        elif isinstance(event, FaultSet):
+        if isinstance(event, FaultSet):
             starts.setdefault(event.fault.id, []).append(event)
         elif isinstance(event, FaultLifted):
             ends.setdefault(event.fault, []).append(event)
-    by_command = groupby(on_nodes, attrgetter("at_ms", "kind"))
-    actions = [Action(at_ms, list(group)) for (at_ms, _), group in by_command]
     faults = {}
     for fault_id, reports in starts.items():
-        (faults[fault_id],) = merge_fault_reports(report.fault for report in reports)
-        began_ms = min(report.injected_ms for report in reports)
-        actions.append(Action(began_ms, reports, faults[fault_id]))
+        reports.sort(key=lambda report: not _is_record(report))
+        sources = reports[:1] if _is_record(reports[0]) else reports
+        (faults[fault_id],) = merge_fault_reports(report.fault for report in sources)
+        began_ms = min(report.injected_ms for report in sources)
+        placeholders = [hidden.pop(fault_id)] if fault_id in hidden else []
+        yield Action(began_ms, [*reports, *placeholders], faults[fault_id])
+    for event in hidden.values():
+        yield Action(event.at_ms, [event], _redacted_fault(event))
     for fault_id, group in ends.items():
+        # kvctl learns only later that a fault was deleted from the nodes' files.
+        group.sort(key=lambda report: not (_is_record(report) and report.by != "file"))
         fault = faults.get(fault_id)
-        actions.append(Action(_end_ms(group[0], fault), group, fault))
-    return sorted(actions, key=attrgetter("at_ms"))
+        yield Action(_end_ms(group[0], fault), group, fault)
+
+
+def _is_record(event: FaultSet | FaultLifted) -> bool:
+    """Return whether this is kvctl's record of a whole fault, which is on the host's clock."""
+    return event.node == OPERATOR and not event.member
+
+
+def _redacted_fault(event: FaultHidden) -> LinkFault:
+    return LinkFault(
+        id=event.fault,
+        kind=REDACTED_KIND,
+        links=(),
+        expires_ms=event.expires_ms,
+        hidden=True,
+        injected_ms=event.at_ms,
+    )
 
 
 def _end_ms(report: FaultLifted, fault: LinkFault | None) -> int:
     """Return when a fault ended. Its expiry is reported late if the node was down at the time."""
     if report.by == "expired" and fault and fault.expires_ms:
-        return min(report.at_ms, fault.expires_ms)
+        return fault.expires_ms
     return report.at_ms
 
 
 def _label(action: Action) -> Intervention:
-    kind = action.events[0].kind
-    if operation := OPERATOR_KINDS.get(kind):
-        label = f"{operation.name.lower()} {format_members(action.events)}"
-        return Intervention(action.at_ms, escape_unprintable(label), operation.is_recovery)
-    if kind == "fault_lifted":
-        return Intervention(action.at_ms, "heal", is_recovery=True)
-    label = fault_label(action.fault) if action.fault else "fault"
-    return Intervention(action.at_ms, escape_unprintable(label), is_recovery=False)
+    is_recovery = False
+    match first := action.events[0]:
+        case ActionEvent():
+            label = f"{first.action.name.lower()} {format_members(action.events)}"
+            is_recovery = first.action.is_recovery
+        case NodeCrashed():
+            label = f"crash {format_members(action.events)}"
+        case ChangeRequested():
+            label = change_label(first)
+        case ChangeCanceled():
+            label = "cancel change"
+        case ChangeEnded():
+            label, is_recovery = f"change {first.outcome}", True
+        case FaultLifted():
+            label, is_recovery = "heal", True
+        case _:
+            label = fault_label(action.fault) if action.fault else "fault"
+    return Intervention(action.at_ms, escape_unprintable(label), is_recovery)
+
+
+def change_label(change: ChangeRequested) -> str:
+    """Name a change, such as `add n5, force-remove n2`. The caller must escape the result."""
+    steps = {
+        "add": change.joining,
+        "force-remove" if change.lost else "remove": change.leaving,
+        "reweight": list(change.capacities),
+    }
+    named = (f"{verb} {format_names(names)}" for verb, names in steps.items() if names)
+    return ", ".join(named) or "rebalance"
 
 
 def fault_label(fault: LinkFault) -> str:
     """Name a fault in a few words, such as `slow disk n2`. The caller must escape the result."""
+    if fault.kind == REDACTED_KIND:
+        return "hidden fault"
     if fault.nodes:
         adjectives = {"full": fault.disk_full, "slow": fault.disk_delay_ms, "skewed": fault.skew_ms}
         subject = f"{fault.kind} {format_names(fault.nodes)}"

@@ -11,35 +11,51 @@ is a row.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
 
 from kvctl.analysis.diagrams.space_time import TimelineRow
-from kvctl.analysis.event_format import PACE_KINDS
+from kvctl.analysis.event_format import EXIT_REASONS, PACE_KINDS
 from kvctl.engine.operator_events import OPERATOR_KINDS
 from kvctl.health.lateness import describe_late_node, describe_lateness, find_lateness
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names, natural_order, summarize_list
 from kvctl_node.membership.pace import Pace
 from kvctl_node.protocol.events import NodeEvent, PeerLate, PeerPrompt, PeerUnreachable, WasStalled
-from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot
 
 QUIET_MS = 2000
 """How long the reports must pause before they are judged. The first of a burst can mislead."""
 FIGURE_RATIO_MAX = 1.25
 """How much a late node's or link's figure can change before it gets a new row."""
 _REPORT_KINDS = PACE_KINDS | {"peer_unreachable", "peer_reachable", "node_started", "was_stalled"}
-_EXIT_REASONS = ("connection closed", "stopping")
-_PROMPT, _UNREACHABLE = PeerSnapshot(pace=Pace.PROMPT.label), PeerSnapshot()
+
+
+class _Report(NamedTuple):
+    """What a node has last logged about a peer's pace."""
+
+    pace: str
+    round_trip_ms: int | None = None
+    commit_ms: int | None = None
+
+
+class _Measurements(NamedTuple):
+    """What a node has measured of its own disk and of its peers."""
+
+    commit_ms: int | None
+    peers: dict[str, _Report]
+
+
+_PROMPT, _UNREACHABLE = _Report(Pace.PROMPT.label), _Report("")
 
 
 class LatenessReplay:
-    """What each node's snapshot would say about its peers, according to the events so far."""
+    """What each node has measured of its peers, according to the events so far."""
 
     def __init__(self, members: Collection[str], replica_timeout_ms: int) -> None:
         self._responding = set(members)
         self._halted: set[str] = set()
-        """The nodes that the operator has stopped, whose last responses may still be in flight."""
+        """The nodes that have stopped or crashed, whose last responses may still be in flight."""
         self._replica_timeout_ms = replica_timeout_ms
-        self._paces: dict[tuple[str, str], PeerSnapshot] = {}
+        self._paces: dict[tuple[str, str], _Report] = {}
         """The latest report of each observer about each peer that it finds late."""
         self._unreachable: set[tuple[str, str]] = set()
         self._commits_ms: dict[str, int] = {}
@@ -62,7 +78,7 @@ class LatenessReplay:
     def _apply(self, event: NodeEvent) -> None:
         node, peer = direction = event.node, event.subject
         action, member = OPERATOR_KINDS.get(event.kind), event.subject
-        if event.kind == "member_left" or (action and not action.is_recovery):
+        if event.kind in ("member_left", "node_crashed") or (action and not action.is_recovery):
             self._halted.add(member)
         elif event.kind == "node_started":  # A restart discards the measurements at both ends.
             self._responding.add(node)
@@ -71,7 +87,7 @@ class LatenessReplay:
             self._paces = {ends: pace for ends, pace in self._paces.items() if node not in ends}
         elif isinstance(event, PeerUnreachable):
             self._unreachable.add(direction)
-            if event.reason in _EXIT_REASONS:
+            if event.reason in EXIT_REASONS:
                 self._responding.discard(peer)
         elif event.kind == "peer_reachable":
             self._unreachable.discard(direction)
@@ -86,7 +102,7 @@ class LatenessReplay:
 
     def _apply_pace(self, event: PeerLate | PeerPrompt) -> None:
         if isinstance(event, PeerLate):
-            self._paces[event.node, event.peer] = PeerSnapshot(
+            self._paces[event.node, event.peer] = _Report(
                 pace=event.pace, round_trip_ms=event.round_trip_ms, commit_ms=event.commit_ms or 0
             )
         else:
@@ -96,21 +112,21 @@ class LatenessReplay:
             if commit_ms is not None or isinstance(event, PeerPrompt):
                 self._commits_ms[name] = commit_ms or 0
 
-    def _snapshot(self, name: str) -> NodeSnapshot:
+    def _measurements(self, name: str) -> _Measurements:
         peers = {
             peer: _UNREACHABLE
             if (name, peer) in self._unreachable
             else self._paces.get((name, peer), _PROMPT)
             for peer in self._responding.union(peer for _, peer in self._paces) - {name}
         }
-        return NodeSnapshot(peers=peers, commit_ms=self._commits_ms.get(name))
+        return _Measurements(peers=peers, commit_ms=self._commits_ms.get(name))
 
     def _judge(self, burst: Sequence[NodeEvent]) -> Iterator[TimelineRow]:
         observers = (
             sorted(self._responding - self._halted, key=natural_order) if self._paces else ()
         )
-        snapshots = {name: self._snapshot(name) for name in observers}
-        before, now = self._shown, find_lateness(snapshots, self._replica_timeout_ms)
+        measured = {name: self._measurements(name) for name in observers}
+        before, now = self._shown, find_lateness(measured, self._replica_timeout_ms)
         for name in (name for name in before.nodes if name not in now.nodes):
             yield _recovery_row(f"{name} is", burst, {name})
         ended = [link for link in before.links if link not in now.links]
@@ -131,7 +147,7 @@ class LatenessReplay:
         if all(_is_close(before.links.get(link, 0), links[link]) for link in links):
             links = {link: before.links[link] for link in links}
         else:
-            (text,) = describe_lateness(now._replace(nodes={}), len(snapshots))
+            (text,) = describe_lateness(now._replace(nodes={}), len(measured))
             ends = set[str]().union(*links)
             evidence = _evidence(burst, ends, "peer_late")
             yield _row(text + _reporters(evidence, ends), evidence, ends)

@@ -16,9 +16,11 @@ from kvctl.analysis.event_format import (
     describe_events,
     described_event,
     group_events,
+    liveness_state,
     liveness_subject,
     of_type,
     outage_reason,
+    split_by_state,
     total_event,
 )
 from kvctl.analysis.happened_before import EventKey, event_key
@@ -62,8 +64,7 @@ def reaction_rows(events: Sequence[NodeEvent], finals: Collection[EventKey]) -> 
             rows.append(_flapping_row(member, repeats))
             del changes[2:-1]
         for group in changes:
-            down = [event for event in group if event.kind == "member_down"]
-            groups += filter(None, ([item for item in group if item.kind != "member_down"], down))
+            groups += split_by_state(group)
     groups.sort(key=lambda group: group[0].at_ms)
     return rows + [_row(group, finals) for group in _merge_subjects(groups, finals)]
 
@@ -88,7 +89,7 @@ def _merge_subjects(
         first, member = group[0], liveness_subject(group[0])
         claim: object = None
         if member:
-            claim = first.kind in OUTAGE_KINDS, first.kind == "member_down", outage_reason(group)
+            claim = liveness_state(group), outage_reason(group)
         elif first.kind in ("hint_stored", "hint_delivered"):
             claim = first.kind, event_key(group[-1]) in finals
         subject = first.subject
@@ -124,7 +125,7 @@ def _row(group: Sequence[NodeEvent], finals: Collection[EventKey]) -> TimelineRo
         action = describe_action(total_event(group), with_queue=False)
         text = escape_unprintable(f"{nodes} {action}")
     elif group[0].kind == "copies_brought_home":
-        text = escape_unprintable(f"{nodes} finished handoff to the primary replicas")
+        text = escape_unprintable(f"{nodes} handed off records to their primary replicas")
     else:
         return plain_row(group)
     return TimelineRow.of_events(text, group)

@@ -24,7 +24,7 @@ from kvctl.cluster.config.quorum_overlap import reads_fall_back
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.errors import ClusterUnreachableError, ExitCode
-from kvctl.processes.logs import read_events
+from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
 from kvctl.text.dots import format_dot
@@ -63,7 +63,7 @@ def why(
     """
     directory, config = run.builtin().open()
     check_key(key, config.limits.key_bytes_max)
-    text, names = key.decode(), config.names
+    text, names = key.decode(), logged_nodes(directory)
     log = KeyLog(text)
     for event in read_events(directory, names):
         log.add(event)

@@ -32,9 +32,7 @@ def stored_faults(directory: ClusterDirectory, names: Iterable[str]) -> tuple[Li
 def merge_unexpired(found: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
     """Merge the faults reported by several nodes, and drop the expired ones."""
     now_ms = time.time_ns() // 1_000_000
-    return merge_fault_reports(
-        fault for fault in found if fault.expires_ms is None or fault.expires_ms > now_ms
-    )
+    return merge_fault_reports(fault for fault in found if not fault.has_expired(now_ms))
 
 
 def node_directories(directory: ClusterDirectory) -> list[str]:

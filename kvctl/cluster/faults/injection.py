@@ -12,13 +12,15 @@ The list of active faults comes from the nodes, or from the file of a node that 
 The registry records only the IDs used so far and each fault's original selectors. `@b` also matches
 nodes that join data center b later, and they receive the fault before they start.
 
+The cluster's history has each fault's start and end (`kvctl.cluster.history`), even if none of its
+nodes was running at the time.
+
 The public methods of `Network` list hidden faults only in redacted form.
 """
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -35,6 +37,7 @@ from kvctl.cluster.faults.fault_files import (
 )
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
 from kvctl.cluster.faults.link_recovery import disconnected_nodes, recovering_links, wait_for_links
+from kvctl.cluster.history.recorder import History, now_ms
 from kvctl.cluster.monitoring.admin_client import (
     RESPONSE_TIMEOUT_S,
     AdminClient,
@@ -52,11 +55,9 @@ from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import ClusterNotFoundError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import running_nodes
-from kvctl.processes.operator_log import append_healed, append_revealed
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import majority
-from kvctl_node.config.node_layout import EVENT_FILE, FAULTS_FILE
-from kvctl_node.config.permissions import is_missing
+from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import (
     FAULT_LIFT,
@@ -96,6 +97,7 @@ class Network:
         self._directory = directory
         self._caller = caller
         self._registry = Registry(directory.home)
+        self._history = History(directory, caller.warn)
         self._gateways = GatewayFaults(directory)
         self._counts = SharedCounts(directory.path)
 
@@ -182,17 +184,16 @@ class Network:
                         copies.setdefault(fault.id, {})[name] = fault
             for hidden in copies.values():
                 visible = {name: replace(copy.revealed(), hits=0) for name, copy in hidden.items()}
-                silent = self._send(config, visible)
-                self._log(append_revealed, [(name, hidden[name]) for name in silent])
+                self._send(config, visible)
+            found = merge_unexpired(copy for hidden in copies.values() for copy in hidden.values())
+            self._history.record(lambda ledger: ledger.reveal_all(found))
 
-    def reveal_before_removal(self, name: str) -> None:
-        """Report the hidden faults that will end with a stopped node, because no other has them."""
+    def end_faults_of(self, name: str) -> None:
+        """Record the end of the faults that go with a stopped node, because no other has them."""
         others = [other for other in node_directories(self._directory) if other != name]
         remaining = {fault.id for fault in stored_faults(self._directory, others)}
-        ending = [
-            fault for fault in read_faults(self._faults_path(name)) if fault.id not in remaining
-        ]
-        self._log(append_revealed, [(name, fault) for fault in ending if fault.hidden])
+        ending = [fault for fault in self._stored_faults(name) if fault.id not in remaining]
+        self._history.record(lambda ledger: ledger.end_with_node(ending))
 
     def heal(self, fault_id: str = "") -> Healed:
         """Heal one fault, or all faults, immediately on every responsive or stopped node.
@@ -282,12 +283,14 @@ class Network:
         """
         with self._lock() as config:
             fault = self._new_fault(config, selector, options)
+            began_ms = fault.injected_ms or now_ms()
             try:
                 injected = self._distribute(config, fault)
                 injected.later += self._gateways.add(fault, config.names)
             except StoreError:
-                self._heal(config, fault.id)
+                self._lift(config, fault.id)
                 raise
+            self._history.record(lambda ledger: ledger.inject(fault), at_ms=began_ms)
             return injected
 
     def _new_fault(
@@ -298,7 +301,7 @@ class Network:
         hosts = selector.resolve_hosts(config.names, node_groups(config))
         others = self._active_faults(config)
         numbers = [parse_fault_number(active.id) for active in others]
-        number = 1 + max([self._run.faults_made, *numbers])
+        number = 1 + max([self._run.faults_made, self._history.read().faults_made, *numbers])
         fault = new_fault(options, f"f{number}", selector.kind, links, hosts)
         if fault.has_shared_count:
             self._counts.start(fault, others)
@@ -346,20 +349,24 @@ class Network:
         return self._counts.with_hits(merge_unexpired([*found, *self._gateways.faults()]))
 
     def _heal(self, config: ClusterConfig, fault_id: str) -> Healed:
+        began_ms = now_ms()
+        lifted = self._lift(config, fault_id)
+        active = [fault for fault in lifted if not fault.has_expired(began_ms)]
+        self._history.record(lambda ledger: ledger.heal(fault_id, active), at_ms=began_ms)
+        return Healed((fault.revealed() for fault in lifted), lifted.later)
+
+    def _lift(self, config: ClusterConfig, fault_id: str) -> Healed:
+        """Remove faults everywhere. One that only a file had is returned as it was there."""
         responses = self._query(
             config, FAULT_LIFT, dict.fromkeys(config.names, LiftRequest(fault_id))
         )
         healed = [fault for response in responses.values() for fault in response.lifted]
-        in_files = [
-            (name, fault)
+        healed += [
+            fault
             for name in node_directories(self._directory)
             if name not in responses
             for fault in heal_in_file(self._faults_path(name), fault_id)
         ]
-        reported = {fault.id for fault in healed}
-        self._log(append_revealed, [(name, fault) for name, fault in in_files if fault.hidden])
-        self._log(append_healed, [entry for entry in in_files if entry[1].id not in reported])
-        healed += [fault.revealed() for _, fault in in_files]
         at_gateways, silent_gateways = self._gateways.remove(fault_id)
         self._registry.update(self._directory.name, lambda run: _without_fault(run, fault_id))
         unresponsive = [name for name in config.names if name not in responses]
@@ -367,27 +374,6 @@ class Network:
             self._counts.with_hits(merge_fault_reports([*healed, *at_gateways])),
             (*locate_processes(self._directory, self._run, unresponsive), *silent_gateways),
         )
-
-    def _log(self, append: Callable[..., None], changed: Sequence[tuple[str, LinkFault]]) -> None:
-        """Record a change of faults for nodes that cannot, or warn the caller if that fails.
-
-        A node that has never run has not reported the start of the fault either.
-        """
-        directory = self._directory
-        changed = [
-            (name, fault)
-            for name, fault in changed
-            if not is_missing(directory.node(name) / EVENT_FILE)
-        ]
-        if not changed:
-            return
-        try:
-            append(directory.operator_log_path, changed, at_ms=_now_ms())
-        except OSError as error:
-            self._caller.warn(
-                f"cannot write {directory.operator_log_path}: {error.strerror}; `kvctl events` "
-                "will not show this change"
-            )
 
     def _check_known(self, config: ClusterConfig, fault_id: str) -> None:
         active = [fault.id for fault in self._active_faults(config)]
@@ -433,7 +419,3 @@ def _without_fault(run: ClusterRun, fault_id: str) -> ClusterRun:
         if fault_id and other_id != fault_id
     }
     return replace(run, faults=remaining)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

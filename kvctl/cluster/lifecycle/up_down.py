@@ -27,6 +27,7 @@ from kvctl.cluster.state.create import create_cluster, open_existing, start_all
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
+from kvctl.engine.operator_events import ClusterStopped
 from kvctl.engine.reports import UpReport
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import (
@@ -46,6 +47,7 @@ from kvctl.processes.discovery import (
     terminate_processes,
 )
 from kvctl.processes.foreground_marker import create_marker, remove_marker
+from kvctl.processes.supervisor import RUNNING
 from kvctl.schemas.cluster import DownDocument
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
@@ -255,6 +257,7 @@ def take_down(
                 kill_processes(list(running.values()))
                 stopped = tuple(running)
             else:
+                _log_shutdown(state)
                 stopped, killed = nodes.stop_nodes(state, (), grace_s=grace_s)
                 state.record_cluster(msgspec.structs.replace(state.run, expiry=None))
         leftover, forced = stop_leftover_processes(directory, grace_s=grace_s)
@@ -265,6 +268,13 @@ def take_down(
             directory.remove()
             Registry(directory.home).delete(directory.name)
     return DownDocument(directory.name, [*stopped, *leftover], [*killed, *forced], purge)
+
+
+def _log_shutdown(state: LockedState) -> None:
+    """Record `down` in the cluster's history, unless the cluster was already down."""
+    if any(node.wanted == RUNNING for node in state.run.nodes.values()):
+        state.notice_crashes()
+        state.history.record(lambda _: [ClusterStopped()])
 
 
 def run_scheduled_action(directory: ClusterDirectory, caller: Caller, action_id: str) -> None:

@@ -59,6 +59,8 @@ def roll_back(cluster: Deployment, nodes: AdminClient, *, timeout_s: float) -> N
         elif record and is_partway(record, newest):
             return
         elif _request_rollback(nodes, name):
+            if requested is None:
+                cluster.record_history(lambda ledger: ledger.cancel_change(cluster.requester))
             requested = newest
     if requested is not None:
         raise WaitTimeoutError(

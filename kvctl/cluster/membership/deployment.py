@@ -22,6 +22,7 @@ from kvctl_node.config.forced_removals import Removals
 from kvctl_node.topology.cluster_map import ClusterMap
 
 if TYPE_CHECKING:
+    from kvctl.cluster.history.recorder import Step
     from kvctl.cluster.state.process_registry import ClusterRun
 
 POLL_INTERVAL_S = 0.05
@@ -71,6 +72,14 @@ class Deployment(ABC):
 
     def reject_other_releases(self) -> None:  # noqa: B027 - only processes can differ in release
         """Raise `ClusterUnreachableError` if a node runs another kvctl release."""
+
+    def record_history(self, step: Step) -> None:  # noqa: B027 - a simulation keeps no history
+        """Add the events of a step to the cluster's own log."""
+
+    @property
+    def requester(self) -> str:
+        """The command or program that is running, as the history names it."""
+        return ""
 
     def timeout_clause(self) -> str:
         """Return what to add to the message of a rebalance that has timed out, or ""."""

@@ -158,15 +158,15 @@ def _sync_capacities(cluster: LockedDeployment, newest: ChangesAnswer | None) ->
 
 
 def _forget_finished_change(cluster: LockedDeployment, newest: ChangesAnswer | None) -> None:
-    """Drop the record of the last change, unless the change is running or stopped partway."""
+    """Log the end of the last change, and drop its record unless it stopped partway."""
     record = cluster.run.change
-    if (
-        record
-        and newest
-        and newest.epoch > record.epoch
-        and not newest.pending
-        and not is_partway(record, newest)
-    ):
+    if record is None or newest is None or newest.epoch <= record.epoch or newest.pending:
+        return
+    partway = is_partway(record, newest)
+    cluster.record_history(
+        lambda ledger: ledger.settle_change(newest.capacities, is_partway=partway)
+    )
+    if not partway:
         cluster.record_cluster(msgspec.structs.replace(cluster.run, change=None))
 
 

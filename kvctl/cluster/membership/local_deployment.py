@@ -7,13 +7,16 @@ the topology lists it, so that it can report its disk UUID, but it serves no req
 from __future__ import annotations
 
 import shutil
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 
 import msgspec
 
 from kvctl.cluster.faults.injection import Network
+from kvctl.cluster.history.recorder import History, Step, now_ms
 from kvctl.cluster.lifecycle.data_safety import save_losing_disk
 from kvctl.cluster.lifecycle.nodes import (
     record_identity,
@@ -33,8 +36,10 @@ from kvctl.cluster.state.autoscale import untrack_added_node
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths import REMOVED_FOLDER, ClusterDirectory, make_private_directory
+from kvctl.paths.lock import command_line
 from kvctl.processes.discovery import ProcessState, process_state, terminate_processes
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports
@@ -84,6 +89,15 @@ class LocalDeployment(Deployment):
 
     def reject_other_releases(self) -> None:
         LockedState(self._directory, self.config).reject_other_releases()
+
+    def record_history(self, step: Step) -> None:
+        History(self._directory, self._caller.warn).record(step)
+
+    @property
+    def requester(self) -> str:
+        """Another program's arguments are left out, because they may contain secrets."""
+        command = self._caller.command or command_line()
+        return command if command.startswith("kvctl ") else Path(sys.argv[0]).name
 
     def timeout_clause(self) -> str:
         return timeout_clause(self._directory)
@@ -213,7 +227,7 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     events are kept, and so is its encryption key, because clients associate it with the name.
     """
     stop_nodes(state, (name,))
-    Network(state.directory, state.caller).reveal_before_removal(name)
+    Network(state.directory, state.caller).end_faults_of(name)
     record_identity(state, name)  # The events of a later namesake must follow this node's.
     state.keep_events(name)
     save_overruled_disks(state, (name,))
@@ -221,6 +235,7 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
         save_losing_disk(state, name)
     specs = tuple(spec for spec in state.config.nodes if spec.name != name)
     state.save(msgspec.structs.replace(state.config, nodes=specs))
+    state.log_action(OperatorAction.REMOVE, [name], now_ms())
     path, aside = state.directory.node(name), unused_disk_path(state.directory, name)
     try:
         if not is_missing(path):

@@ -216,7 +216,7 @@ class Members:
 
     def detach(self, wanted: MembershipChange) -> None:
         """Stop waiting for a change, and leave a background process to finalize it."""
-        if wanted.joining or wanted.leaving:
+        if wanted.joining or wanted.leaving or wanted.capacities:
             self._cluster.spawn_finalizer()
 
     def resume(self) -> None:

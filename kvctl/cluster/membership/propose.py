@@ -11,7 +11,7 @@ steps are undone.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import msgspec
 
@@ -24,6 +24,7 @@ from kvctl.cluster.state.process_registry import ChangeRecord
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.config_diff import with_capacities
 from kvctl.errors import ClusterUnreachableError, ContradictionError, WaitTimeoutError
+from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
     CHANGE,
@@ -137,10 +138,13 @@ def begin_change(
     not match or another change started first. Also raises `WaitTimeoutError`, and the same errors
     as `plan_change` and `start_nodes`. `undoes` is the change that this one reverses, if any.
     """
-    with cluster.admin() as nodes:
+    with cluster.admin() as nodes, ExitStack() as on_failure:
         plan = plan_change(cluster, nodes, change.request())  # validate before changing anything
         if version is not None:
             check_version(version, change, plan)
+        if plan.alters:
+            cluster.record_history(lambda ledger: ledger.request_change(change, cluster.requester))
+            on_failure.callback(cluster.record_history, lambda ledger: ledger.end_change("failed"))
         if change.lost:
             declare_lost(cluster, change.lost, by_force=change.by_force, timeout_s=timeout_s)
             plan = _plan_after_loss(cluster, nodes, change, timeout_s)
@@ -163,15 +167,24 @@ def begin_change(
             if begun.alters:
                 _wait_for_decision(cluster, nodes, change, after=begun.epoch, timeout_s=timeout_s)
         except BaseException as error:
-            if not (is_proposed and isinstance(error, INDETERMINATE_ERRORS)):
-                for name in set(names).intersection(cluster.config.names):
-                    cluster.discard_node(name, is_empty=True)
-                cluster.save(msgspec.structs.replace(before, members_changed=True))
-                if names:
-                    with cluster.admin() as remaining:
-                        announce_configured(remaining, cluster.config.names)
+            if is_proposed and isinstance(error, INDETERMINATE_ERRORS):
+                on_failure.pop_all()
+            else:
+                _undo_preparations(cluster, before, names)
             raise
+        on_failure.pop_all()
         return begun
+
+
+def _undo_preparations(
+    cluster: LockedDeployment, before: ClusterConfig, joining: Sequence[str]
+) -> None:
+    for name in set(joining).intersection(cluster.config.names):
+        cluster.discard_node(name, is_empty=True)
+    cluster.save(msgspec.structs.replace(before, members_changed=True))
+    if joining:
+        with cluster.admin() as remaining:
+            announce_configured(remaining, cluster.config.names)
 
 
 def check_version(version: str, change: MembershipChange, plan: PlanAnswer) -> None:

@@ -14,6 +14,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kvctl.cluster.history.crashes import find_crashes
+from kvctl.cluster.history.recorder import History
 from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.elsewhere import reject_elsewhere
@@ -34,7 +36,7 @@ from kvctl.processes.discovery import (
     running_nodes,
 )
 from kvctl.processes.former_logs import keep_events
-from kvctl.processes.operator_log import append_action
+from kvctl.processes.operator_log import append_events
 from kvctl.processes.polling import poll
 from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node import VERSION
@@ -60,6 +62,7 @@ class LockedState:
         self.directory = directory
         self.config = config
         self.caller = caller
+        self.history = History(directory, caller.warn)
         self._registry = Registry(directory.home)
         self.run = self._registry.read(directory.name).for_cluster(config.cluster_id)
         self.snapshots: Snapshots = {}
@@ -188,7 +191,13 @@ class LockedState:
 
     def record_desired_state(self, names: Iterable[str], desired: str) -> None:
         """Record whether the nodes should be running, and cancel their scheduled actions."""
+        self.notice_crashes()
         self.update_nodes(names, wanted=desired, deferred=None)
+
+    def notice_crashes(self) -> None:
+        """Add the crashes to the history, before a change of the run state hides them."""
+        crashes = find_crashes(self.directory, self.run)
+        self.history.record(lambda ledger: ledger.notice_crashes(crashes))
 
     def log_action(self, action: OperatorAction, names: Sequence[str], at_ms: int) -> None:
         """Append an action to the operator log, or warn the caller if that fails.
@@ -199,8 +208,9 @@ class LockedState:
         is_new = is_missing(path) and not any(node.generation for node in self.run.nodes.values())
         if not names or (action.is_recovery and is_new):
             return
+        events = [action.event(name, scheduled=self.is_scheduled) for name in names]
         try:
-            append_action(path, action, names, at_ms=at_ms, scheduled=self.is_scheduled)
+            append_events(path, events, at_ms=at_ms)
         except OSError as error:
             self.caller.warn(
                 f"cannot write {path}: {error.strerror}; `kvctl events` will not show this "

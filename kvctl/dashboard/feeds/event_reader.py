@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
 from heapq import merge
 from itertools import chain
 from operator import attrgetter
@@ -24,6 +25,7 @@ from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.engine.event_parsing import read_event
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.former_logs import former_lines, former_nodes
 from kvctl.processes.log_tail import LogTail
 from kvctl.processes.logs import peek_kind
 from kvctl_node.config import NodeSpec
@@ -46,12 +48,15 @@ class EventReader:
         self._files: dict[str, LogTail] = {OPERATOR: LogTail(directory.operator_log_path)}
         self._latest: dict[tuple[str, str], NodeEvent] = {}
         """The latest event by node and source."""
+        self._former = [former_lines(directory, name) for name in former_nodes(directory)]
+        """The unread lines of the removed nodes, one iterable for each."""
 
     def follow(self, names: Collection[str]) -> None:
-        """Read the operator log and the files of exactly these nodes from now on."""
+        """Read the cluster's own log and the files of exactly these nodes from now on."""
         sources = {OPERATOR, *names}
         for name in self._files.keys() - sources:
-            self._files.pop(name).close()
+            with closing(self._files.pop(name)) as file:
+                self._former.append(iter(list(file.new_lines())))
         self._latest = {key: event for key, event in self._latest.items() if key[0] in sources}
         for name in names:
             self._files.setdefault(name, LogTail(self._directory.node(name) / EVENT_FILE))
@@ -66,7 +71,13 @@ class EventReader:
         self.saw_writes = False
         sources = {(name, "file"): file.new_lines() for name, file in self._files.items()}
         sources |= {(name, "socket"): _receive(socket) for name, socket in subscriptions.items()}
-        by_source = [self._parse(source, lines) for source, lines in sources.items()]
+        limit = max(BACKLOG_MIN, EVENTS_MAX // len(self._files))
+        former = [self._parse(lines, limit) for lines in self._former]
+        self._former.clear()
+        current = {source: self._parse(lines, limit) for source, lines in sources.items()}
+        for source, events in current.items():
+            self._detect_reset(source, events)
+        by_source = (trim_events(events, limit) for events in (*former, *current.values()))
         return list(merge(*by_source, key=attrgetter("at_ms")))
 
     def _select(self, lines: Iterable[bytes], limit: int) -> list[bytes]:
@@ -86,10 +97,11 @@ class EventReader:
             by_kind[kind].append((number, line))
         return [line for _, line in sorted(chain(*by_kind.values()))]
 
-    def _parse(self, source: tuple[str, str], lines: Iterable[bytes]) -> Sequence[NodeEvent]:
-        """Parse the events to keep from `lines`, and set `was_reset` if they reveal a reset."""
-        limit = max(BACKLOG_MIN, EVENTS_MAX // len(self._files))
-        events = [event for line in self._select(lines, limit) if (event := read_event(line))]
+    def _parse(self, lines: Iterable[bytes], limit: int) -> list[NodeEvent]:
+        return [event for line in self._select(lines, limit) if (event := read_event(line))]
+
+    def _detect_reset(self, source: tuple[str, str], events: Sequence[NodeEvent]) -> None:
+        """Set `was_reset` if a source's new events reveal a reset."""
         for event in events:
             previous = self._latest.get(source, event)
             is_renumbered = (event.generation, event.seq) <= (previous.generation, previous.seq)
@@ -97,7 +109,6 @@ class EventReader:
             # are older as well.
             self.was_reset |= is_renumbered and event.at_ms > previous.at_ms
             self._latest[source] = event
-        return trim_events(events, limit)
 
 
 def subscribe(sockets: NodeSockets, node: NodeSpec) -> Socket:

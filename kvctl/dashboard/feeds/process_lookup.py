@@ -12,6 +12,7 @@ from pathlib import Path
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.cluster.faults.injection import Network
+from kvctl.cluster.history.crashes import catch_up
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.elsewhere import is_elsewhere
 from kvctl.cluster.processes.version_skew import other_releases
@@ -51,6 +52,8 @@ class ProcessLookup:
         state = process_state(found.get(node))
         if state is ProcessState.GONE and not is_elsewhere(self._directory, node):
             should_run = run.node(node).wanted == RUNNING
+            if should_run and not run.node(node).was_killed:
+                catch_up(self._directory)
             return ProcessInfo(ProcessStatus.DEAD if should_run else ProcessStatus.STOPPED)
         status = ProcessStatus.PAUSED if state is ProcessState.PAUSED else ProcessStatus.RUNNING
         return ProcessInfo(status, other_releases(found).get(node, ""))

@@ -64,7 +64,10 @@ DETAILS_HEIGHT_MIN = 30
 """The height of the terminal from which the selected event's details are shown by default."""
 
 _KINDS_BY_STYLE = {
-    BAD: ("member_down", "hint_dropped", "fault_set", "copy_lost", FAILURE_KIND),
+    BAD: (
+        *("member_down", "node_crashed", "fault_set", "fault_hidden"),
+        *("hint_dropped", "copy_lost", FAILURE_KIND),
+    ),
     WARN: (
         *("member_suspected", "peer_unreachable", "peer_late", "was_stalled"),
         *("hint_stored", "sibling_created"),

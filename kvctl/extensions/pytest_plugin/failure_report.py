@@ -22,7 +22,7 @@ from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.reports import UP
 from kvctl.extensions.gateways.error_log import read_errors
 from kvctl.gateway.gateway_types import GATEWAYS
-from kvctl.processes.logs import read_events
+from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.terminal.output import format_row
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import StoreError
@@ -103,7 +103,7 @@ def _gateway_errors(cluster: Cluster, gateway: str, since_ms: int) -> list[str]:
 
 
 def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
-    events = read_events(cluster.directory, (OPERATOR, *cluster.nodes))
+    events = read_events(cluster.directory, (OPERATOR, *logged_nodes(cluster.directory)))
     recent = (event for event in events if event.at_ms >= since_ms)
     yield from map(format_event, deque(recent, maxlen=EVENTS_MAX))
 

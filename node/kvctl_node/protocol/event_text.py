@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kvctl_node.protocol.events import (
+    ClockCorrected,
     FaultLifted,
     FaultSet,
     HintDropped,
@@ -70,6 +71,10 @@ def _template(event: NodeEvent, with_queue: bool) -> str:
             return _hint_stored_template(event) + (" ({queued} pending)" if with_queue else "")
         case RebuildStarted(partitions=0):
             return "checked for ranges to rebuild ({reason}) and found none"
+        case ClockCorrected(by_ms=0):
+            return "stopped correcting its clock"
+        case FaultLifted(hits=None):
+            return "removed fault {fault}"
         case FaultSet(fault=fault):
             note = " (hidden until now)" if fault.injected_ms else ""
             if fault.kind not in _HOST_FAULT_KINDS:

@@ -288,7 +288,7 @@ class MemberAlive(MemberEvent, frozen=True, tag="member_alive"):
 
 
 class MemberRefuted(MemberEvent, frozen=True, tag="member_refuted"):
-    template = "received a new heartbeat showing that {member} is up"
+    template = "received a new heartbeat of {member}"
     member_generation: int
 
 
@@ -350,7 +350,7 @@ class WasStalled(NodeEvent, frozen=True, tag="was_stalled"):
 
 
 class ClockCorrected(NodeEvent, frozen=True, tag="clock_corrected"):
-    template = "adjusted its clock by {by_ms} ms"
+    template = "set its clock correction to {by_ms} ms"
     by_ms: int
 
 
@@ -415,7 +415,7 @@ class GainFinished(NodeEvent, frozen=True, tag="gain_finished"):
 
 
 class CopiesBroughtHome(NodeEvent, frozen=True, tag="copies_brought_home"):
-    template = "finished handing off {count} records to the primary replicas"
+    template = "handed off {count} records to their primary replicas"
     count: int
 
 
@@ -507,12 +507,12 @@ class ScanIncomplete(NodeEvent, frozen=True, tag="scan_incomplete"):
 
 
 class FaultSet(NodeEvent, frozen=True, tag="fault_set"):
-    """A node's part of a fault. A hidden fault is reported only when it is revealed."""
+    """A node's part of a fault, or kvctl's record of all of it. A hidden fault has none yet."""
 
     template = "applied a fault ({fault_kind}) to {links}"
     fault: LinkFault
     member: str = ""
-    """The node that has the fault, if kvctl reports it in that node's place."""
+    """The node in whose place kvctl reported the fault. Only old logs have one."""
 
     @property
     def subject(self) -> str:
@@ -544,6 +544,7 @@ class FaultSet(NodeEvent, frozen=True, tag="fault_set"):
             "fault": fault.id,
             "fault_kind": fault.kind,
             "links": [f"{sender}>{receiver}" for sender, receiver in fault.links],
+            **({"nodes": list(fault.nodes)} if fault.nodes else {}),
             "expires_ms": fault.expires_ms,
             **(effects if any(effects.values()) else {}),
             **({"injected_ms": fault.injected_ms} if fault.injected_ms else {}),
@@ -553,10 +554,11 @@ class FaultSet(NodeEvent, frozen=True, tag="fault_set"):
 class FaultLifted(NodeEvent, frozen=True, kw_only=True, tag="fault_lifted"):
     template = "removed fault {fault}, which affected {hits} messages"
     member: str = ""
-    """The node that had the fault, if kvctl reports it in that node's place."""
+    """The node in whose place kvctl reported the end. Only old logs have one."""
     fault: str
     fault_kind: str
-    hits: int
+    hits: int | None = None
+    """None if kvctl recorded the end without having asked the nodes."""
     by: str
 
     @property

@@ -155,6 +155,9 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         """The links between two nodes, as opposed to client links."""
         return tuple(link for link in self.links if CLIENT not in link)
 
+    def has_expired(self, now_ms: int) -> bool:
+        return self.expires_ms is not None and self.expires_ms <= now_ms
+
     def validate(self) -> None:
         """Raise `InvalidRequestError` if a value is out of range or the fault has no effect."""
         if not self.id or len(self.id) > 32:

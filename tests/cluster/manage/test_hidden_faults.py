@@ -12,7 +12,7 @@ from kvctl.api import Cluster
 from kvctl.cluster.faults.fault_files import read_faults, write_faults
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.up_options import UpOptions
-from kvctl.processes.logs import read_events
+from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.tcp_faults.gateway_files import read_plan
 from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import StoreError
@@ -35,7 +35,9 @@ def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
 
 
 def injections(cluster: Cluster) -> list[Action]:
-    actions = find_actions(read_events(cluster.directory, (OPERATOR, *cluster.nodes)))
+    actions = find_actions(
+        read_events(cluster.directory, (OPERATOR, *logged_nodes(cluster.directory)))
+    )
     return [action for action in actions if action.events[0].kind == "fault_set"]
 
 

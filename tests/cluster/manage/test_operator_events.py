@@ -32,7 +32,7 @@ def actions(kvctl: Command, *options: str) -> list[str]:
         f"{event['kind'].removeprefix('operator_')} {event['member']}"
         + (" on schedule" if event["scheduled"] else "")
         for event in kvctl("events", "-o", "jsonl", *options).lines
-        if msgspec.convert(event, EventDocument).node == "(operator)"
+        if msgspec.convert(event, EventDocument).kind.startswith("operator_")
     ]
 
 
@@ -53,13 +53,14 @@ def test_actions_are_listed_from_commands_timers_and_the_api(kvctl: Command) -> 
 
 
 @pytest.mark.ci
-def test_a_crash_is_not_listed_and_a_broken_log_blocks_nothing(kvctl: Command) -> None:
+def test_a_crash_is_not_listed_as_a_kill_and_a_broken_log_blocks_nothing(kvctl: Command) -> None:
     cluster = Cluster(name="default")
     os.kill(cluster.status().nodes[0].pid, signal.SIGKILL)
     wait_until(lambda: cluster.status().nodes[0].state == "dead", "n1 exits")
     cluster.kill("n1")
     assert actions(kvctl) == []
 
+    cluster.directory.operator_log_path.unlink()
     cluster.directory.operator_log_path.mkdir()
     outcome = kvctl("kill", "n2")
     assert outcome.code == 0 and "will not show this kill" in outcome.stderr

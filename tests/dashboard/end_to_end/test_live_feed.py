@@ -21,6 +21,7 @@ from kvctl.analysis.cluster_view.observation import (
 )
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.event_format import of_type
 from kvctl.api import Cluster
 from kvctl.cluster.processes import version_skew
 from kvctl.dashboard.feeds import live
@@ -32,7 +33,7 @@ from kvctl.dashboard.model.range_map import RangeRole, range_roles
 from kvctl.engine.event_parsing import read_event
 from kvctl.health.node_states import Condition
 from kvctl_node import VERSION
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import FaultSet, NodeEvent
 from tests.support.events import typed_event
 from tests.support.waiting import DEADLINE_S, until
 
@@ -191,7 +192,7 @@ def test_a_stall_of_the_feed_is_not_blamed_on_the_nodes(
 
 def test_a_reset_clears_the_history_and_later_events_arrive(cluster: Cluster) -> None:
     def faults_set(view: ClusterView) -> set[str]:
-        return {event.node for event in view.events if event.kind == "fault_set"}
+        return {node for event in of_type(FaultSet, view.events) for node in event.fault.nodes}
 
     async def scenario(watcher: Watcher) -> None:
         await asyncio.to_thread(cluster.disk, "n1", delay="1ms")

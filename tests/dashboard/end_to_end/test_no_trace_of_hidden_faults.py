@@ -62,7 +62,8 @@ ARGUMENTS = {
 """The ways to run the commands that need arguments, or that the registry does not call harmless."""
 TRACES = re.compile(
     r"""
-    fault_set | link_fault | applied\ (a\ )?fault | injected\ f\d | [Ff]ault\ f\d+\ (affects|cuts)
+    fault_set | link_fault | applied\ (a\ )?fault | injected\ f\d+(?!\d|:\ hidden\ fault)
+    | [Ff]ault\ f\d+\ (affects|cuts)
     | \b(loses|doubles|delays|delays\ commits)\ \d
     | "(drop|reset|disk_full)":\ ?true | "(delay_ms|skew_ms|disk_delay_ms|delayed_frames)":\ ?[1-9]
     | "(links|cut_peers)":\ ?\[\s*["\[] | "kind":\ ?"(partition|isolate|link|clock|disk)"
@@ -168,7 +169,14 @@ def test_a_hidden_fault_leaves_no_trace_until_it_is_revealed(
 
         outputs = read_everything(cluster, run, list(read_only_lines()), len(faults))
         assert find_traces(outputs) == {}
-        for source in ("status", "faults", "doctor", "dashboard overview", "dashboard L"):
+        for source in (
+            "status",
+            "faults",
+            "doctor",
+            "timeline",
+            "dashboard overview",
+            "dashboard L",
+        ):
             assert re.search(r"\bf1\b.*hidden", outputs[source]), source
 
         assert run("faults", "--reveal").code == 0
@@ -197,7 +205,7 @@ def test_an_open_dashboard_and_its_recording_gain_the_injection_once(
             await until(lambda: app.view.fault_onsets["f1"].at_ms == fault.injected_ms)
             await asyncio.to_thread(cluster.start, "n3")
             await asyncio.to_thread(cluster.heal)
-            await until(lambda: sum(item.kind == "fault_lifted" for item in app.view.events) == 3)
+            await until(lambda: sum(item.kind == "fault_lifted" for item in app.view.events) == 4)
             assert injection_times(app.view) == [fault.injected_ms]
             return fault.injected_ms
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,17 +14,18 @@ from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.faults import injection
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.state.process_registry import Registry
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
-from kvctl.engine.event_parsing import read_event
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.engine.operator_events import OPERATOR, healed_event
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import NodeProcess, ProcessIdentity
-from kvctl.processes.log_tail import read_lines
+from kvctl.processes.logs import read_events
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.node_layout import EVENT_FILE
+from kvctl_node.config.node_layout import FAULTS_FILE
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.storage.disk.directory_lock import LOCK_FILE
 from tests.cli.stopped_cluster import make_cluster
@@ -35,13 +37,10 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirecto
     return make_cluster()
 
 
-def logged(directory: ClusterDirectory) -> list[tuple[str, str, dict]]:
-    events = map(read_event, read_lines(directory.operator_log_path))
-    return [(event.node, event.kind, dict(event.details())) for event in events]
-
-
-def mark_as_once_started(directory: ClusterDirectory, name: str) -> None:
-    (directory.node(name) / EVENT_FILE).touch()
+def logged(directory: ClusterDirectory) -> list[tuple[str, str]]:
+    """Return the kind of each event in the cluster's log, with its fault and how that ended."""
+    documents = [event.to_document() for event in read_events(directory, [OPERATOR])]
+    return [(item["kind"], f"{item['fault']} {item.get('by', '')}".strip()) for item in documents]
 
 
 def run_nodes(monkeypatch: pytest.MonkeyPatch, *names: str) -> MagicMock:
@@ -61,27 +60,81 @@ def run_nodes(monkeypatch: pytest.MonkeyPatch, *names: str) -> MagicMock:
     return admin
 
 
-@pytest.mark.parametrize(("later_ms", "by"), [(0, "command"), (3_600_000, "expired")])
-def test_a_heal_is_logged_for_the_stopped_nodes_that_have_run(
+@pytest.mark.parametrize(("later_ms", "by"), [(-1, "command"), (0, "expired")])
+def test_a_fault_is_logged_from_start_to_end_although_no_node_runs(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch, later_ms: int, by: str
 ) -> None:
     network = Network(directory)
-    network.partition([["n1"], ["n2"]], for_s=3600)
-    mark_as_once_started(directory, "n2")
-    now_ms = injection._now_ms() + later_ms
-    monkeypatch.setattr(injection, "_now_ms", lambda: now_ms)
+    expires_ms = network.partition([["n1"], ["n2"]], for_s=3600).fault.expires_ms
+    monkeypatch.setattr(injection, "now_ms", lambda: expires_ms + later_ms)
     network.heal()
-    fields = {"member": "n2", "fault": "f1", "fault_kind": "partition", "hits": 0, "by": by}
-    assert logged(directory) == [(OPERATOR, "fault_lifted", fields)]
+    network.heal()
+    assert logged(directory) == [("fault_set", "f1"), ("fault_lifted", f"f1 {by}")]
 
 
-@pytest.mark.parametrize(
-    ("expires_ms", "by"), [(None, "command"), (501, "command"), (500, "expired")]
-)
-def test_a_fault_has_expired_from_its_deadline_on(expires_ms: int | None, by: str) -> None:
-    fault = LinkFault(id="f1", kind="link", links=(("n1", "n2"),), expires_ms=expires_ms)
-    event = healed_event("n1", fault, at_ms=500, seq=3)
-    assert (event.generation, event.seq, event.details()["by"]) == (0, 3, by)
+@pytest.mark.parametrize("ending", ["reveal", "heal", "removal"])
+def test_the_log_has_only_the_id_and_times_of_a_hidden_fault(
+    directory: ClusterDirectory, ending: str
+) -> None:
+    network = Network(directory)
+    options = FaultOptions(disk_full=True, hidden=True, for_s=3600)
+    fault = network.inject(LinkSelector.parse("disk", ["n2"]), options).fault
+    network.heal(network.link(["n1>n2"], FaultOptions(drop=True)))
+    network.end_faults_of("n1")
+    first, *others = read_events(directory, [OPERATOR])
+    assert first.details() == {"fault": "f1", "expires_ms": fault.expires_ms}
+    assert (first.at_ms, len(others)) == (fault.injected_ms, 2)
+
+    getattr(network, ending, partial(network.end_faults_of, "n2"))()
+    ends = {"heal": [("fault_lifted", "f1 command")], "removal": [("fault_lifted", "f1 removal")]}
+    assert logged(directory)[3:] == [("fault_set", "f1"), *ends.get(ending, [])]
+    revealed = list(read_events(directory, [OPERATOR]))[3]
+    assert (revealed.fault.nodes, revealed.fault.disk_full) == (("n2",), True)
+    assert revealed.injected_ms == fault.injected_ms
+
+
+def test_a_fault_outlasts_a_removed_node_if_another_node_has_it(
+    directory: ClusterDirectory,
+) -> None:
+    network = Network(directory)
+    network.link(["n1>n2"], FaultOptions(drop=True, hidden=True))
+    network.end_faults_of("n2")
+    assert logged(directory) == [("fault_hidden", "f1")]
+
+
+@pytest.mark.parametrize("ending", ["reveal", "heal"])
+def test_a_fault_that_was_never_logged_is_described_when_it_is_revealed(
+    directory: ClusterDirectory, ending: str
+) -> None:
+    network = Network(directory)
+    network.link(["n1>n2"], FaultOptions(drop=True, hidden=True))
+    shutil.rmtree(directory.history_path)
+    getattr(network, ending)()
+    assert logged(directory)[1] == ("fault_set", "f1")
+
+
+def test_a_heal_ends_a_fault_that_was_deleted_from_the_files(directory: ClusterDirectory) -> None:
+    network = Network(directory)
+    network.inject(LinkSelector.parse("disk", ["n2"]), FaultOptions(disk_full=True))
+    (directory.node("n2") / FAULTS_FILE).unlink()
+    assert not network.heal()
+    assert logged(directory)[1:] == [("fault_lifted", "f1 file")]
+
+
+def test_a_rejected_fault_is_not_logged(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Network, "_send", Mock(side_effect=InvalidRequestError("too many")))
+    with pytest.raises(InvalidRequestError):
+        Network(directory).partition([["n1"], ["n2"]])
+    assert logged(directory) == []
+
+
+def test_an_id_is_not_reused_after_the_registry_is_lost(directory: ClusterDirectory) -> None:
+    network = Network(directory)
+    network.heal(network.partition([["n1"], ["n2"]]))
+    Registry(directory.home).delete(directory.name)
+    assert network.partition([["n1"], ["n2"]]) == "f2"
 
 
 def test_a_heal_returns_the_faults_of_both_running_and_stopped_nodes(
@@ -95,24 +148,11 @@ def test_a_heal_returns_the_faults_of_both_running_and_stopped_nodes(
     assert [fault.id for fault in network.heal()] == ["f1", "f2"]
 
 
-def test_a_heal_that_a_running_node_reports_is_not_logged_again(
-    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    network = Network(directory)
-    network.partition([["n1"], ["n2"]])
-    mark_as_once_started(directory, "n2")
-    lifted = SimpleNamespace(lifted=network.persisted_faults("n1"))
-    run_nodes(monkeypatch, "n1").query.side_effect = [{"n1": lifted}]
-    assert [fault.id for fault in network.heal()] == ["f1"]
-    assert not directory.operator_log_path.exists()
-    assert not network.persisted_faults("n2")
-
-
 def test_an_unwritable_log_does_not_prevent_a_heal(directory: ClusterDirectory) -> None:
     caller = Caller(warn=Mock())
     network = Network(directory, caller)
     network.partition([["n1"], ["n2"]])
-    mark_as_once_started(directory, "n2")
+    directory.operator_log_path.unlink()
     directory.operator_log_path.mkdir()
     network.heal()
     assert not network.persisted_faults()

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import fcntl
+from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
 
 import pytest
 
 from kvctl.engine.event_parsing import read_event
-from kvctl.engine.operator_events import OperatorAction, healed_event
+from kvctl.engine.operator_events import OPERATOR, ClusterStopped, OperatorAction
 from kvctl.processes import discovery, operator_log, supervisor
 from kvctl.processes.log_tail import read_lines
 from kvctl_node.protocol.events import NodeEvent
-from kvctl_node.protocol.link_fault import LinkFault
+
+KILLS = [OperatorAction.KILL.event(name) for name in "ab"]
 
 
 def test_numbers_continue_across_rotations_and_torn_lines(
@@ -22,7 +24,7 @@ def test_numbers_continue_across_rotations_and_torn_lines(
     monkeypatch.setattr(operator_log, "FILE_BYTES_MAX", 1000)
     path = tmp_path / "operator.jsonl"
     for _ in range(20):
-        operator_log.append_action(path, OperatorAction.KILL, ["a", "b"], at_ms=1, scheduled=False)
+        operator_log.append_events(path, KILLS, at_ms=1)
         with path.open("ab") as file:
             file.write(b'{"at"')
     numbers = [event.seq for line in read_lines(path) if (event := read_event(line))]
@@ -54,31 +56,24 @@ def test_only_delivered_signals_are_logged_with_the_time_before_them(
     ]
 
 
-def test_each_event_names_its_node_and_whether_a_timer_caused_it(tmp_path: Path) -> None:
+def test_each_event_gets_the_time_and_the_next_number(tmp_path: Path) -> None:
     path = tmp_path / "operator.jsonl"
-    operator_log.append_action(path, OperatorAction.KILL, ["a", "b"], at_ms=7, scheduled=True)
+    operator_log.append_events(path, KILLS, at_ms=7)
+    operator_log.append_events(path, [ClusterStopped()], at_ms=8)
     assert list(map(read_event, read_lines(path))) == [
-        OperatorAction.KILL.event(name, at_ms=7, seq=seq, scheduled=True)
-        for seq, name in enumerate("ab", 1)
-    ]
-
-
-def test_healed_faults_continue_the_numbers_of_actions(tmp_path: Path) -> None:
-    path, fault = tmp_path / "operator.jsonl", LinkFault(id="f1", kind="link", links=())
-    operator_log.append_action(path, OperatorAction.KILL, ["a"], at_ms=7, scheduled=False)
-    operator_log.append_healed(path, [("a", fault), ("b", fault)], at_ms=8)
-    assert list(map(read_event, read_lines(path)))[1:] == [
-        healed_event(name, fault, at_ms=8, seq=seq) for seq, name in enumerate("ab", 2)
+        OperatorAction.KILL.event("a", at_ms=7, seq=1),
+        OperatorAction.KILL.event("b", at_ms=7, seq=2),
+        ClusterStopped(at_ms=8, node=OPERATOR, seq=3),
     ]
 
 
 def test_a_writer_excludes_others_while_it_numbers_its_events(tmp_path: Path) -> None:
     path = tmp_path / "operator.jsonl"
 
-    def event(name: str, **fields: object) -> NodeEvent:
+    def events() -> Iterator[NodeEvent]:
         with path.open("rb") as other, pytest.raises(BlockingIOError):
             fcntl.flock(other, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        return OperatorAction.KILL.event(name, **fields)
+        yield ClusterStopped()
 
-    operator_log.append_action(path, mock.Mock(event=event), ["a"], at_ms=7, scheduled=False)
+    operator_log.append_events(path, events(), at_ms=7)
     assert len(list(read_lines(path))) == 1

@@ -220,7 +220,7 @@ def test_the_rows_of_a_handoff_count_only_hints() -> None:
         history.add(node, 2, "copies_brought_home", count=7)
     assert rows(history) == [
         (1, "n1 stored 2 hints for n2, covering 5 writes"),
-        (2, "n1,n3 finished handoff to the primary replicas"),
+        (2, "n1,n3 handed off records to their primary replicas"),
     ]
 
 

@@ -30,7 +30,7 @@ def test_cluster_purged_while_waiting_for_the_lock_is_recreated(tmp_path: Path) 
             raise ClusterNotFoundError("there is no cluster 'shop'.")
         return hold_lock(path, wait_s=10)
 
-    caller: Any = SimpleNamespace(lock=lock)
+    caller: Any = SimpleNamespace(lock=lock, warn=pytest.fail)
     with _open_or_create(directory, UpOptions(nodes=1), caller) as (state, is_new, _):
         assert is_new and state.config.names == ("n1",)
     assert len(lock_attempts) == 2 and directory.exists()

@@ -10,6 +10,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kvctl.cluster.history.ledger import Ledger
+from kvctl.cluster.history.recorder import Step
 from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.manager import Members
 from kvctl.cluster.monitoring.admin_client import AdminClient
@@ -62,6 +64,9 @@ class ScriptedCluster(LockedDeployment):
         self.elapsed_s = 0.0
         self.notes: list[str] = []
         self.finalizers = 0
+        self.ledger = Ledger()
+        self.history: list[str] = []
+        """The kind of each event in the cluster's log, or the outcome if it has one."""
         self.stopped: list[str] = []
         self.saved_disks: list[str] = []
         self.discarded: dict[str, bool] = {}
@@ -101,6 +106,9 @@ class ScriptedCluster(LockedDeployment):
 
     def spawn_finalizer(self) -> None:
         self.finalizers += 1
+
+    def record_history(self, step: Step) -> None:
+        self.history += [event.details().get("outcome", event.kind) for event in step(self.ledger)]
 
     def notify(self, message: str) -> None:
         assert message

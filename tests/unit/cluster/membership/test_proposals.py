@@ -164,16 +164,18 @@ def test_a_change_that_loses_the_vote_is_undone(outcome):
     assert cluster.config == replace(before, members_changed=True)
     assert (cluster.discarded, cluster.finalizers) == ({"n4": True}, 0)
     assert [request.names for _, request in cluster.sent(CONFIGURED)] == [before.names] * 3
+    assert cluster.history == ["change_requested", "failed"]
 
 
 @pytest.mark.parametrize("outcome", [answers(), {}])
-@pytest.mark.parametrize(("change", "finalizers"), [(ADD, 1), (REMOVE, 1), (REWEIGHT, 0)])
-def test_an_undecided_change_is_left_to_the_background(change, finalizers, outcome):
+@pytest.mark.parametrize("change", [ADD, REMOVE, REWEIGHT])
+def test_an_undecided_change_is_left_to_the_background(change, outcome):
     cluster = planning(outcome)
     with pytest.raises(WaitTimeoutError, match="within 1 s") as caught:
         cluster.members.begin(change, timeout_s=1)
     assert suggested(caught.value.hint) == ["kvctl node changes"]
-    assert (cluster.discarded, cluster.finalizers) == ({}, finalizers)
+    assert (cluster.discarded, cluster.finalizers) == ({}, 1)
+    assert cluster.history == ["change_requested"]
 
 
 def test_an_interrupt_before_the_commit_discards_the_new_node():
