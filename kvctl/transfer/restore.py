@@ -29,7 +29,7 @@ from kvctl.transfer.formats.jsonl import (
     to_backup_object,
 )
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord, pack_expiry, pack_types
-from kvctl.transfer.writes.backpressure import Backpressure
+from kvctl.transfer.writes.backpressure import Backpressure, bulk_in_flight
 from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
 from kvctl.transfer.writes.loader import Loader
@@ -177,7 +177,8 @@ class Restorer(Loader):
         self, client: Client, on_rejection: OnRejection, backpressure: Backpressure | None = None
     ) -> None:
         tally = _RestoreTally(on_rejection)
-        super().__init__(tally, in_flight=client.usual_in_flight, backpressure=backpressure)
+        in_flight = bulk_in_flight(client, backpressure)
+        super().__init__(tally, in_flight=in_flight, backpressure=backpressure)
         self._keys: set[bytes] = set()
         """The digests of the backup's unexpired keys, if all other keys will be deleted."""
         self._replaces = False
@@ -203,7 +204,7 @@ class Restorer(Loader):
             )
         with (
             gzip.open(directory / RECORDS_FILE) as records,
-            client.batch(raise_errors=False) as reads,
+            client.batch(self.in_flight, raise_errors=False) as reads,
         ):
             lines = read_lines(cast("IO[bytes]", records))
             self.load(client, self._prefetch(lines, reads), on_line)

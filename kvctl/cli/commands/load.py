@@ -32,6 +32,7 @@ from kvctl.terminal.streams import has_stdin, open_stdin
 from kvctl.transfer.formats.format_detection import read_entries
 from kvctl.transfer.formats.input_stream import GZIP_SIGNATURE, read_chunks
 from kvctl.transfer.formats.reader_types import InputEntry
+from kvctl.transfer.writes.backpressure import bulk_in_flight
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.token_sort import in_ring_order
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
 
 _InFlight = Annotated[
     int | None,
-    "Maximum number of requests in flight (default: 256 or 20 per node, whichever is larger).",
+    "Maximum number of requests in flight (default: 1024, or 256 for Cassandra and --target).",
     Between(1, 4096),
 ]
 _Merge = Annotated[
@@ -122,8 +123,8 @@ def load(
             )
         else:
             client = stack.enter_context(run.connect(at, w=w))
-            in_flight = in_flight or client.usual_in_flight
             backpressure = backpressure_for(run, client, w)
+            in_flight = in_flight or bulk_in_flight(client, backpressure)
             tally = LoadTally(reporter.on_rejection)
             loader = Loader(tally, in_flight=in_flight, w=w, backpressure=backpressure)
         entries = _entries(read_chunks(stream, loader.on_idle), source, reporter)

@@ -24,7 +24,7 @@ from kvctl_node.errors import IndeterminateError, OverloadedError, StoreError, U
 from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 
 if TYPE_CHECKING:
-    from kvctl.client import Client
+    from kvctl.client import Client, KeyValueClient
 
 WAIT_MAX_S = 120.0
 """How long a write is repeated after its first failure."""
@@ -32,6 +32,17 @@ POLL_INTERVAL_S = 0.02
 NOTICE_INTERVAL_S = 30.0
 BACKPRESSURE_ERRORS = (OverloadedError, IndeterminateError, UnavailableError)
 """The errors that a flush backlog can cause."""
+BULK_IN_FLIGHT = 1024
+"""A write waits for two syncs, so on a slow disk the number in flight determines the throughput."""
+
+
+def bulk_in_flight(client: KeyValueClient, backpressure: Backpressure | None) -> int:
+    """Return how many writes a bulk operation keeps in flight by default.
+
+    Only an engine whose backlogs are waited out gets more than from any other batch.
+    """
+    usual = client.usual_in_flight
+    return usual if backpressure is None else max(usual, BULK_IN_FLIGHT)
 
 
 class Backpressure:

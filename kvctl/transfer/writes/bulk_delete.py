@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvctl.client import Pending
 from kvctl.client.results import cover_requests
-from kvctl.transfer.writes.backpressure import Backpressure
+from kvctl.transfer.writes.backpressure import Backpressure, bulk_in_flight
 from kvctl.transfer.writes.unknown_attempt import UnknownAttempt
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, StoreError
@@ -50,7 +50,7 @@ def delete_keys(
 
     def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         requests: list[BatchRequest] = []
-        with client.batch(raise_errors=False) as batch:
+        with client.batch(bulk_in_flight(client, backpressure), raise_errors=False) as batch:
             for key in keys:
                 with_context: WriteOptions = {**options, "context": contexts[key]}
                 requests.append(batch.delete(key, **with_context))

@@ -104,7 +104,8 @@ def test_load_pipelines_writes_and_preserves_per_key_order(
     kvctl("load", "--in-flight", "7", stdin=b"")
     batches = [options for _, options in store.calls_to("batch")]
     assert batches == [
-        {"in_flight": limit, "ordered": True} for limit in (store.usual_in_flight, 7)
+        {"in_flight": limit, "ordered": True, "raise_errors": False}
+        for limit in (store.usual_in_flight, 7)
     ]
     ((_, options),) = store.calls_to("put")
     assert options["w"] == 3

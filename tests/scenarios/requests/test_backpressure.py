@@ -13,7 +13,7 @@ from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl.transfer.restore import Restorer
 from kvctl.transfer.writes import backpressure
 from kvctl.transfer.writes.backpressure import WAIT_MAX_S, Backpressure
-from kvctl.transfer.writes.bulk_delete import delete_scanned
+from kvctl.transfer.writes.bulk_delete import delete_keys, delete_scanned
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl_node.errors import IndeterminateError, OverloadedError
@@ -150,3 +150,16 @@ def test_an_interrupt_ends_the_wait(disks):
         disks.load(plain_records(40), loader)
     assert loader.tally.indeterminate == 0 < loader.tally.rejected < 40
     assert disks.driver.monotonic() - began_s < 1
+
+
+def test_a_bulk_delete_waits_for_fewer_syncs_than_an_ordinary_batch(disks):
+    contexts = dict.fromkeys(b"k%d" % number for number in range(600))
+    for host in disks.cluster.hosts.values():
+        host.storage.commit_delay_s = 0.05
+
+    def virtual_duration_s(waiting):
+        began_s = disks.driver.monotonic()
+        assert not delete_keys(disks.client, contexts, {}, waiting)
+        return disks.driver.monotonic() - began_s
+
+    assert virtual_duration_s(disks.backpressure()) < virtual_duration_s(None) * 2 / 3

@@ -78,7 +78,7 @@ class Nodes:
     def is_linearizable(self, key):
         return key == "lock"
 
-    def batch(self, *, raise_errors):
+    def batch(self, in_flight, *, raise_errors):
         return nullcontext(SimpleNamespace(get=self._request, delete=self._request))
 
     def _request(self, key, **options):
