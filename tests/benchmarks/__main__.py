@@ -1,4 +1,4 @@
-"""Compare the built-in store with Redis Cluster, etcd and Cassandra on this machine.
+"""Compare the built-in store with etcd and Redis Cluster on this machine.
 
     python -m tests.benchmarks [--stores builtin,redis] [--rounds 3] [--seconds 5] [--write]
 
@@ -15,12 +15,9 @@ import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from kvctl_node.errors import StoreError
-from tests.benchmarks.loads import WORKLOADS, Load, Result, Row, RunFailedError
+from tests.benchmarks.loads import WORKLOADS, Load, Result, Row
 from tests.benchmarks.report import PAGE, format_report, format_row, update_page
-from tests.benchmarks.stores import STORES, connect_cassandra
-
-WARM_UP_RETRIES = 2
+from tests.benchmarks.stores import STORES
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -34,8 +31,6 @@ def parse_arguments() -> argparse.Namespace:
     option("--seconds", type=float, default=5.0, help="Duration of each run (default: 5).")
     option("--warm-up", type=float, default=5.0, help="Warm-up seconds per row (default: 5).")
     option("--write", action="store_true", help=f"Replace the table in {PAGE.name}.")
-    option("--cassandra-url", metavar="URL", help="Cassandra cluster to use instead of a new one.")
-    option("--cassandra-pids", metavar="PID", type=int, nargs="+", help="That cluster's processes.")
     arguments = parser.parse_args()
     arguments.stores = list(dict.fromkeys(arguments.stores.split(",")))
     for name in arguments.stores:
@@ -43,23 +38,9 @@ def parse_arguments() -> argparse.Namespace:
             parser.error(f"unknown store {name!r}: use {', '.join(STORES)}")
     if not (arguments.rounds > 0 and arguments.seconds > 0 and arguments.warm_up > 0):
         parser.error("--rounds, --seconds and --warm-up must be positive")
-    if bool(arguments.cassandra_url) != bool(arguments.cassandra_pids):
-        parser.error("--cassandra-url and --cassandra-pids must be used together")
     if arguments.write and len(arguments.stores) < len(STORES):
         parser.error("--write requires all stores, so that the whole table comes from one run")
     return arguments
-
-
-def warm_up(load: Load, workload: str, seconds: float) -> None:
-    """Run a workload until it completes without errors, since a cold JVM can time out."""
-    for _ in range(WARM_UP_RETRIES):
-        try:
-            load.run(workload, seconds)
-        except (RunFailedError, StoreError) as error:
-            print(f"repeating the warm-up: {error}", file=sys.stderr)
-        else:
-            return
-    load.run(workload, seconds)
 
 
 def run_rounds(
@@ -70,7 +51,7 @@ def run_rounds(
     for load in loads:
         print(f"warming up {load.name}", file=sys.stderr)
         for workload in load.workloads:
-            warm_up(load, workload, warm_up_s)
+            load.run(workload, warm_up_s)
     for number in range(1, rounds + 1):
         for workload in WORKLOADS:
             selected = [load for load in loads if workload in load.workloads]
@@ -90,11 +71,8 @@ def main() -> None:
     with ExitStack() as stack:
         loads: list[Load] = []
         for name in arguments.stores:
-            if name == "cassandra" and arguments.cassandra_url:
-                loads += connect_cassandra(stack, arguments.cassandra_url, arguments.cassandra_pids)
-            else:
-                print(f"starting {name}", file=sys.stderr)
-                loads += STORES[name](stack)
+            print(f"starting {name}", file=sys.stderr)
+            loads += STORES[name](stack)
         results = run_rounds(loads, arguments.rounds, arguments.seconds, arguments.warm_up)
         report = format_report(results, arguments.rounds, arguments.seconds, arguments.warm_up)
         print(report, end="", flush=True)

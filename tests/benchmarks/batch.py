@@ -149,7 +149,7 @@ def main() -> None:
     with (
         TemporaryDirectory(prefix="kvctl-bench-") as directory,
         etcd_cluster(Path(directory) / "etcd", NODES) as url,
-        Cluster(nodes=NODES) as cluster,
+        Cluster(nodes=NODES, durability="fsync") as cluster,
     ):
         os.environ.update(
             KVCTL_HOME=str(cluster.home),

@@ -1,10 +1,10 @@
 """Compare the time to restore, delete and hand off keys with the time to load them.
 
-    python -m tests.benchmarks.bulk [--keys 100000] [--rounds 3] [--baseline KVCTL] [--kvctl-only]
+    python -m tests.benchmarks.bulk [--keys 100000] [--rounds 3] [--baseline KVCTL]
 
-Every store gets the same records, and starts empty in every round. The stores run one at a time,
-and their order is reversed in every other round. The benchmark requires etcd, redis-server and an
-idle machine. It prints the table for `kvctl help performance`, and its progress on stderr.
+Every installation gets the same records, and starts empty in every round. They run one at a time,
+and their order is reversed in every other round. The benchmark requires an idle machine. It prints
+the table for `kvctl help performance`, and its progress on stderr.
 """
 
 from __future__ import annotations
@@ -30,26 +30,14 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import psutil
-from redis.cluster import RedisCluster
 
 from kvctl import Client, Cluster, connect
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from tests.benchmarks.report import describe_machine
-from tests.benchmarks.scan import (
-    ETCD_TRANSACTION_KEYS,
-    VALUE_BYTES,
-    Records,
-    Timing,
-    chunks,
-    fill_etcd,
-    make_records,
-)
-from tests.benchmarks.stores import REDIS_FAILOVER_MS
-from tests.cluster.check.external_stores import etcd_cluster, processes_in, redis_cluster
+from tests.benchmarks.scan import VALUE_BYTES, Records, Timing, make_records
 
 CLUSTER = "bulk"
 RESTARTED_NODE = "n5"
-REDIS_PIPELINE_KEYS = 1000
 LOAD = "`load` into an empty cluster"
 IDLE_CORES = 0.1
 """The CPU use below which a store's servers count as idle."""
@@ -100,29 +88,6 @@ def measure(operation: Callable[[], object], find_servers: FindServers) -> Timin
     operation()
     wall_s, client_s = time.monotonic() - began_s, _client_cpu_s() - client_before_s
     return Timing(wall_s, _wait_until_idle(find_servers) - server_before_s, client_s)
-
-
-def run_redis(directory: Path, records: Records) -> Measurements:
-    with (
-        redis_cluster(directory, failover_ms=REDIS_FAILOVER_MS) as url,
-        RedisCluster.from_url(url) as redis,
-    ):
-
-        def fill() -> None:
-            for chunk in chunks(records, REDIS_PIPELINE_KEYS):
-                pipeline = redis.pipeline()
-                for key, value in chunk:
-                    pipeline.set(key, value)
-                pipeline.execute()
-
-        timing = measure(fill, lambda: list(processes_in(directory)))
-    yield Row("redis-py pipeline", "Redis Cluster, 3 masters and 3 replicas"), timing
-
-
-def run_etcd(directory: Path, records: Records) -> Measurements:
-    with etcd_cluster(directory) as url:
-        timing = measure(partial(fill_etcd, url, records), lambda: list(processes_in(directory)))
-    yield Row(f"{ETCD_TRANSACTION_KEYS} puts per transaction", "etcd, 3 members"), timing
 
 
 class DefaultCluster:
@@ -233,12 +198,11 @@ def _format_row(row: Row, timing: Timing, relative: str) -> str:
 
 
 def format_table(medians: dict[Row, Timing]) -> list[str]:
-    """Return the table's lines. Other stores are compared with the first installation's `load`."""
+    """Return the table's lines. Each time is also given relative to its installation's `load`."""
     load_s = {row.store: timing.wall_s for row, timing in medians.items() if row.operation == LOAD}
-    first_load_s = next(iter(load_s.values()))
     lines = list(_HEADER)
     for row, timing in medians.items():
-        relative = timing.wall_s / load_s.get(row.store, first_load_s)
+        relative = timing.wall_s / load_s[row.store]
         lines.append(_format_row(row, timing, f"{relative:.1f}"))
     return lines
 
@@ -254,15 +218,13 @@ def parse_arguments() -> argparse.Namespace:
         metavar="KVCTL",
         help="The kvctl command of another release, to measure on clusters of its own.",
     )
-    parser.add_argument("--kvctl-only", action="store_true", help="Omit Redis and etcd.")
     arguments = parser.parse_args()
     if arguments.keys < 1 or arguments.rounds < 1:
         parser.error("--keys and --rounds must be positive")
     arguments.programs = [str(Path(sys.executable).with_name("kvctl"))]
     if arguments.baseline:
         arguments.programs.append(arguments.baseline)
-    servers = [] if arguments.kvctl_only else ["etcd", "redis-server"]
-    for program in (*arguments.programs, *servers):
+    for program in arguments.programs:
         if shutil.which(program) is None:
             parser.error(f"cannot find the command {program}")
     versions = {subprocess.check_output([program, "--version"]) for program in arguments.programs}
@@ -274,10 +236,9 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> None:
     arguments = parse_arguments()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the servers on SIGTERM too.
-    others = [] if arguments.kvctl_only else [run_redis, run_etcd]
     installations = [partial(run_kvctl, program) for program in arguments.programs]
     load = os.getloadavg()[0]
-    medians = compare([*others, *installations], arguments.keys, arguments.rounds)
+    medians = compare(installations, arguments.keys, arguments.rounds)
     conditions = (
         f"Each figure is the median of {arguments.rounds} runs with {arguments.keys:,} keys and "
         f"{VALUE_BYTES}-byte values. Measured on {datetime.now(UTC):%Y-%m-%d}, starting at a load "

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import json
 import os
 import resource
 import subprocess
@@ -10,22 +11,26 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import cycle
+from pathlib import Path
 from random import SystemRandom, randbytes
 from typing import NamedTuple, Protocol
 
 import psutil
 
-from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.echo_baseline import wait_for_compaction
 from kvctl.bench.runner import aggregate
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
 
 WORKLOADS = ("put", "get", "incr")
-IN_FLIGHT = 256
 KEYS = 2000
 VALUE_BYTES = 100
-_CALIBRATION_RATE = 20_000.0
+REDIS_SECONDS_MIN = 3.0
+"""`redis-benchmark --cluster` ends on a 250 ms tick, which would dominate a shorter run."""
+_CALIBRATION_RATE = 5_000.0
 """The throughput that sizes the first run of `redis-benchmark`, which takes a request count."""
+_SIZE_MARGIN = 1.15
+"""The share of the expected requests that a run sends, so that few runs end too early."""
 
 
 class RunFailedError(Exception):
@@ -68,30 +73,25 @@ class BenchLoad:
     name: str
     client: Client
     servers: Sequence[psutil.Process]
-    wait_until_idle: Callable[[Client], None] | None = None
-    """A wait for background work, whose CPU time counts toward the run that caused it."""
+    in_flight: int
     workloads: Sequence[str] = ("put", "get")
-    in_flight = IN_FLIGHT
-    _runs: list[int] = field(default_factory=list)
 
     def run(self, workload: str, seconds: float) -> Result:
         options = WorkloadOptions(
             workload=workload,
-            in_flight=IN_FLIGHT,
+            in_flight=self.in_flight,
             seconds=seconds,
             warm_up_s=0.0,
             value_bytes=VALUE_BYTES,
             keys=KEYS,
             run=SystemRandom().getrandbits(32),
         )
-        self._runs.append(options.run)
         load = WorkloadClient(self.client, options, 1)
         load.preload()
         servers_before_s, client_before_s = _cpu_s(self.servers), time.process_time()
         measurement = load.run()
         client_s = time.process_time() - client_before_s
-        if self.wait_until_idle is not None:
-            self.wait_until_idle(self.client)
+        wait_for_compaction(self.client)  # Its CPU time counts toward the run that caused it.
         servers_s = _cpu_s(self.servers) - servers_before_s
         report = aggregate(options, [measurement])
         if report.interrupted:
@@ -100,7 +100,7 @@ class BenchLoad:
             raise RunFailedError(f"{self.name}: {report.errors} errors: {report.error_samples}")
         if report.p50_ms is None or report.p99_ms is None:
             raise RunFailedError(f"{self.name} completed no request in {seconds} seconds")
-        served = report.ops + IN_FLIGHT  # The last requests finish after the measured interval.
+        served = report.ops + self.in_flight  # The last ones finish after the measured interval.
         return Result(
             report.ops_per_s,
             report.p50_ms,
@@ -108,11 +108,6 @@ class BenchLoad:
             servers_s * 1e6 / served,
             client_s * 1e6 / served,
         )
-
-    def remove_keys(self) -> None:
-        """Delete the keys of all runs so far."""
-        while self._runs:
-            remove_keys(self.client, self._runs.pop())
 
 
 @dataclass
@@ -162,34 +157,82 @@ class SerialLoad:
 
 @dataclass
 class RedisBenchmarkLoad:
-    """Redis's own load generator, with one connection per request in flight and no pipelining."""
+    """Redis's own load generator, which pipelines its requests on one connection per master."""
 
     name: str
     port: int
     servers: Sequence[psutil.Process]
+    in_flight: int
+    masters: int = 0
+    """The number of masters of a Redis Cluster, or 0 for a single server."""
     workloads: Sequence[str] = ("put", "get")
-    in_flight = IN_FLIGHT
     _ops_per_s: dict[str, float] = field(default_factory=dict)
 
     def run(self, workload: str, seconds: float) -> Result:
-        rate = self._ops_per_s.get(workload, _CALIBRATION_RATE)
-        requests = max(round(rate * seconds), IN_FLIGHT)
+        """Repeat the run with more requests until it lasts long enough, and return the last one."""
+        if self.masters:
+            seconds = max(seconds, REDIS_SECONDS_MIN)
+        while True:
+            rate = self._ops_per_s.get(workload, _CALIBRATION_RATE)
+            requests = max(round(_SIZE_MARGIN * rate * seconds), self.in_flight)
+            result = self.send(workload, requests)
+            self._ops_per_s[workload] = result.ops_per_s
+            if requests / result.ops_per_s >= seconds:
+                return result
+
+    def send(self, workload: str, requests: int) -> Result:
+        """Run `redis-benchmark` once."""
+        connections = min(self.masters or 1, self.in_flight)
         command = (
-            f"redis-benchmark -h 127.0.0.1 -p {self.port} --cluster --csv -c {IN_FLIGHT} "
-            f"-n {requests} -r {KEYS} -d {VALUE_BYTES} -t {'set' if workload == 'put' else 'get'}"
+            f"redis-benchmark -h 127.0.0.1 -p {self.port} {'--cluster' if self.masters else ''} "
+            f"--csv -c {connections} -P {self.in_flight // connections} -n {requests} -r {KEYS} "
+            f"-d {VALUE_BYTES} -t {'set' if workload == 'put' else 'get'}"
         )
         servers_before_s, client_before_s = _cpu_s(self.servers), _children_cpu_s()
         output = subprocess.run(command.split(), stdout=subprocess.PIPE, text=True, check=True)
         client_s = _children_cpu_s() - client_before_s
         servers_s = _cpu_s(self.servers) - servers_before_s
         [row] = csv.DictReader(line for line in output.stdout.splitlines() if line.startswith('"'))
-        self._ops_per_s[workload] = float(row["rps"])
         return Result(
             float(row["rps"]),
             float(row["p50_latency_ms"]),
             float(row["p99_latency_ms"]),
             servers_s * 1e6 / requests,
             client_s * 1e6 / requests,
+        )
+
+
+@dataclass
+class EtcdLoad:
+    """The program in `etcd_client`, which uses etcd's native Go client and verifies every read."""
+
+    name: str
+    program: Path
+    endpoints: str
+    servers: Sequence[psutil.Process]
+    in_flight: int
+    workloads: Sequence[str] = ("put", "get")
+
+    def run(self, workload: str, seconds: float) -> Result:
+        options = (
+            f"-endpoints {self.endpoints} -workload {workload} -in-flight {self.in_flight} "
+            f"-keys {KEYS} -value-bytes {VALUE_BYTES} -time {seconds}s"
+        )
+        with subprocess.Popen([self.program, *options.split()], stdout=subprocess.PIPE) as client:
+            assert client.stdout is not None
+            client.stdout.readline()  # The keys have been written.
+            servers_before_s = _cpu_s(self.servers)
+            output = client.stdout.read()
+        servers_s = _cpu_s(self.servers) - servers_before_s
+        if client.returncode:
+            raise RunFailedError(f"the client of {self.name} exited with {client.returncode}")
+        run = json.loads(output)
+        return Result(
+            run["ops"] / run["seconds"],
+            run["p50_ms"],
+            run["p99_ms"],
+            servers_s * 1e6 / run["ops"],
+            run["cpu_s"] * 1e6 / run["ops"],
         )
 
 

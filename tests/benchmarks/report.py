@@ -27,12 +27,16 @@ _HEADER = (
 
 def format_row(row: Row, result: Result) -> str:
     """Return one row of the table."""
-    digits = 2 if row.in_flight == 1 else 1
+    digits = 2 if result.p50_ms < 1 or row.in_flight == 1 else 1
     return (
         f"| {row.in_flight} | {row.workload} | {row.store} | {result.ops_per_s:,.0f} "
         f"| {result.p50_ms:.{digits}f} | {result.p99_ms:.{digits}f} "
-        f"| {result.server_cpu_us:,.0f} | {result.client_cpu_us:,.0f} |"
+        f"| {_format_cpu(result.server_cpu_us)} | {_format_cpu(result.client_cpu_us)} |"
     )
+
+
+def _format_cpu(cpu_us: float) -> str:
+    return f"{cpu_us:.1f}" if cpu_us < 2 else f"{cpu_us:,.0f}"
 
 
 def format_report(

@@ -1,10 +1,10 @@
-"""Compare the time to read every key with that of etcdctl and redis-py.
+"""Compare the time to read every key with that of etcdctl.
 
     python -m tests.benchmarks.scan [--keys 100000] [--rounds 3] [--baseline KVCTL] [NODES ...]
 
 Every store gets the same records. For each cluster size, the commands run one at a time, and their
-order is reversed in every other round. The benchmark requires etcd, etcdctl, redis-server and an
-idle machine. It prints the table for `kvctl help performance`, and its progress on stderr.
+order is reversed in every other round. The benchmark requires etcd, etcdctl and an idle machine.
+It prints the table for `kvctl help performance`, and its progress on stderr.
 """
 
 from __future__ import annotations
@@ -31,14 +31,13 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import psutil
-from redis import Redis
 
 from kvctl import Cluster
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.extensions.targets.etcd import request_server
 from kvctl.text.store_url import parse_url
 from tests.benchmarks.report import describe_machine
-from tests.cluster.check.external_stores import etcd_cluster, processes_in, redis_server
+from tests.cluster.check.external_stores import etcd_cluster, processes_in
 
 SIZES = (5, 20)
 VALUE_BYTES = 100
@@ -50,16 +49,6 @@ _HEADER = (
     "| Command | Store | Time (s) | Relative to etcdctl | Server CPU (s) | Client CPU (s) |",
     "| --- | --- | --- | --- | --- | --- |",
 )
-_REDIS_CLIENT = """
-import sys
-from redis import Redis
-
-redis, cursor = Redis.from_url(sys.argv[1]), None
-while cursor != 0:
-    cursor, keys = redis.scan(cursor or 0, count=1000)
-    pairs = zip(keys, redis.mget(keys)) if keys else ()
-    sys.stdout.buffer.write(b"".join(b"%b\\t%b\\n" % pair for pair in pairs))
-"""
 
 Records = Sequence[tuple[str, str]]
 
@@ -106,17 +95,6 @@ def start_etcd(stack: ExitStack, directory: Path, records: Records) -> Command:
     script = f"ETCDCTL_API=3 etcdctl --endpoints {address} --command-timeout 5m get --prefix key:"
     servers = list(processes_in(directory))
     return Command("`etcdctl get --prefix`", "etcd, one member", script, 2 * len(records), servers)
-
-
-def start_redis(stack: ExitStack, directory: Path, records: Records) -> Command:
-    url = stack.enter_context(redis_server(directory))
-    with Redis.from_url(url) as redis:
-        for chunk in chunks(records, 1000):
-            redis.mset(dict(chunk))
-    script = shlex.join([sys.executable, "-c", _REDIS_CLIENT, url])
-    servers = list(processes_in(directory))
-    label = "redis-py, `SCAN` and `MGET`"
-    return Command(label, "Redis, one server", script, len(records), servers)
 
 
 def start_kvctl(stack: ExitStack, program: str, nodes: int, records: Records) -> list[Command]:
@@ -192,7 +170,6 @@ def compare(programs: Sequence[str], sizes: Sequence[int], keys: int, rounds: in
     with ExitStack() as stack:
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="kvctl-bench-"))).resolve()
         etcd = start_etcd(stack, directory / "etcd", records)
-        redis = start_redis(stack, directory / "redis", records)
         for nodes in sizes:
             with ExitStack() as clusters:
                 started = [start_kvctl(clusters, program, nodes, records) for program in programs]
@@ -200,7 +177,7 @@ def compare(programs: Sequence[str], sizes: Sequence[int], keys: int, rounds: in
                 if rows:
                     commands = [etcd, *by_label[0]]
                 else:
-                    commands = [etcd, redis, *(command for same in by_label for command in same)]
+                    commands = [etcd, *(command for same in by_label for command in same)]
                 time.sleep(SETTLE_S)
                 rows += measure_rounds(commands, rounds, directory / "output")
     return rows
@@ -226,7 +203,7 @@ def main() -> None:
     programs = [str(Path(sys.executable).with_name("kvctl"))]
     if arguments.baseline:
         programs.append(arguments.baseline)
-    for program in (*programs, "etcd", "etcdctl", "redis-server"):
+    for program in (*programs, "etcd", "etcdctl"):
         if shutil.which(program) is None:
             parser.error(f"cannot find the command {program}")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the servers on SIGTERM too.

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from math import ceil
 
 import pytest
 
 from tests.benchmarks.__main__ import run_rounds
-from tests.benchmarks.loads import Result, Row, RunFailedError, SerialLoad
+from tests.benchmarks.loads import (
+    REDIS_SECONDS_MIN,
+    RedisBenchmarkLoad,
+    Result,
+    Row,
+    RunFailedError,
+    SerialLoad,
+)
 from tests.benchmarks.report import PAGE, format_report, update_page
 
 
@@ -52,6 +60,17 @@ def test_a_serial_load_detects_a_lost_write() -> None:
     load.run("put", 0)
     with pytest.raises(RunFailedError):
         load.run("get", 0)
+
+
+def test_the_tick_of_redis_benchmark_does_not_limit_a_clusters_result() -> None:
+    true_rate, tick_s = 900_000, 0.25
+
+    class TickingLoad(RedisBenchmarkLoad):
+        def send(self, workload: str, requests: int) -> Result:
+            return Result(requests / (ceil(requests / true_rate / tick_s) * tick_s), 0, 0, 0, 0)
+
+    result = TickingLoad("Redis Cluster", 0, [], in_flight=256, masters=3).run("put", 0.5)
+    assert result.ops_per_s >= true_rate * (1 - tick_s / REDIS_SECONDS_MIN)
 
 
 def test_writing_changes_only_the_results_section() -> None:
