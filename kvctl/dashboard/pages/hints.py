@@ -285,9 +285,10 @@ def describe_no_hints(context: RenderContext) -> str:
 def _describe_drain(history: HintQueueView) -> str:
     """Return the peak length of an empty queue, and the time that it took to drain, if known."""
     peak_ms, peak = history.peak
+    count = format_count(peak.count)
     if not any(peak_ms < at_ms < history.at_ms for at_ms, _ in history.told):
-        return f"peak {peak.count}"  # The time would only be that between two polls.
-    return f"{peak.count} in {format_age(history.at_ms - peak_ms)}"
+        return f"peak {count}"  # The time would only be that between two polls.
+    return f"{count} in {format_age(history.at_ms - peak_ms)}"
 
 
 def _row(context: RenderContext, key: str, queue: QueueStatus, sparkline: str) -> Row:

@@ -2,8 +2,9 @@
 
 Textual's `DataTable` measures every cell and its `OptionList` every option, which takes a second
 per update for 2,000 log lines. Here a row is a tuple of cells, and only visible rows are drawn. A
-cell may contain any text, which is escaped and truncated when it is drawn. A cell that the edge of
-the table cuts is marked as truncated too, because part of a number reads as another number.
+cell may contain any text, which is escaped when it is drawn. The table gives up its spacing before
+it truncates a cell, and then drops a number whole, because part of a number reads as another
+number. For the same reason, a cell that the edge of the table cuts is marked as truncated too.
 
 The cursor follows its row by key when rows are reordered. If the row disappears, the cursor moves
 to the row that took its place. Only a move by the user calls `after_user_move`.
@@ -14,9 +15,10 @@ because it refers to screen positions, whose rows can change at any time.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from itertools import accumulate, pairwise
+from itertools import accumulate, pairwise, zip_longest
 from operator import add
 from typing import Any, ClassVar, NamedTuple
 
@@ -34,11 +36,14 @@ from textual.strip import Strip
 from kvctl.dashboard.widgets.glyphs import BLURRED_CURSOR, CURSOR, DIM
 from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.width import MARKS_MAX, fit_to_width, stabilize_width
+from kvctl.text.width import MARKS_MAX, cell_width, fit_to_width, stabilize_width, truncate
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""
 _CUT_MARK = "~"
+_NUMBER = re.compile(r"(?<![^\s(=])\d[\d.,]{0,12}(?<=\d)[a-zA-Z%]{0,3}(?![^\s),;])")
+"""A quantity with its unit, as opposed to the digits of a key, a hash or a long stored value."""
+_NUMBER_LENGTH_MAX = 16
 _DOUBLE_CLICK = 2
 _LEFT_BUTTON, _RIGHT_BUTTON = 1, 3
 _HEADER_STYLE = Style(bold=True)
@@ -130,8 +135,34 @@ def _headings_touch(first: Column, second: Column) -> bool:
     return reaches_gap and starts_at_gap and bool(second.title)
 
 
+@lru_cache(maxsize=64)
+def fit_content(
+    columns: tuple[Column, ...], table_width: int, lengths: tuple[int, ...]
+) -> tuple[Span, ...]:
+    """Like `column_spans`, but widen a column if that makes room for its longest cell.
+
+    `lengths` has the length of that cell for each column. The room comes only from spacing, so a
+    cell that was laid out for `column_widths` still fits.
+    """
+    spans = column_spans(columns, table_width)
+    widths, gaps = [span.width for span in spans], [span.gap for span in spans]
+    visible = [index for index, width in enumerate(widths) if width]
+    pairs = [(left, right) for left, right in pairwise(visible) if gaps[left] > 1]
+    pairs.sort(key=lambda pair: _headings_touch(columns[pair[0]], columns[pair[1]]))
+    unused = max(0, table_width - SCROLLBAR_WIDTH - sum(widths) - sum(gaps))
+    spent = 0
+    missing = [length - width for length, width in zip_longest(lengths, widths, fillvalue=0)]
+    for index in sorted(visible, key=lambda index: (not columns[index].right, missing[index])):
+        if 0 < missing[index] <= unused + len(pairs) - spent:
+            widths[index] += missing[index]
+            spent += missing[index]
+    for left, _ in pairs[: max(0, spent - unused)]:
+        gaps[left] = 1
+    return tuple(map(Span, accumulate(map(add, widths, gaps), initial=0), widths, gaps))
+
+
 def column_widths(columns: tuple[Column, ...], table_width: int) -> tuple[int, ...]:
-    """Return each column's width in a table `table_width` cells wide, with 0 for hidden columns."""
+    """Return the width that each column has at least in such a table, or 0 if it is hidden."""
     return tuple(span.width for span in column_spans(columns, table_width))
 
 
@@ -189,6 +220,8 @@ class FixedTable(ScrollView, can_focus=True):
         super().__init__(id=id)
         self.columns: tuple[Column, ...] = ()
         self.rows: tuple[Row, ...] = ()
+        self._lengths: tuple[int, ...] = ()
+        """The length of each column's longest cell."""
         self.cursor_key = ""
         self.after_user_move: Callable[[FixedTable], None] = lambda table: None
         """Called at once, because the next key may act on the new row."""
@@ -210,7 +243,10 @@ class FixedTable(ScrollView, can_focus=True):
         before, cursor = (self.columns, self.rows, self._empty_message), self.cursor_key
         follows = self._is_cursor_visible()
         index = max(0, self.cursor_index)
+        spans = self.spans
         self.columns, self.rows, self._empty_message = content
+        by_column = zip_longest(*(row.cells for row in self.rows), fillvalue=Cell(""))
+        self._lengths = tuple(max(len(cell.text) for cell in cells) for cells in by_column)
         keys = {row.key for row in self.rows}
         if self._pending_key in keys:
             self._set_cursor(self._pending_key)
@@ -218,7 +254,8 @@ class FixedTable(ScrollView, can_focus=True):
         elif self.cursor_key not in keys and (keys or self.cursor_key):
             self._pending_key = "" if keys else self._pending_key or self.cursor_key
             self._set_cursor(self.rows[min(index, len(self.rows) - 1)].key if self.rows else "")
-        if (len(before[1]), before[::2], cursor) == (len(rows), content[::2], self.cursor_key):
+        layout = (len(before[1]), before[::2], cursor, spans)
+        if layout == (len(rows), content[::2], self.cursor_key, self.spans):
             top = self.scroll_offset.y
             for y, row in enumerate(self.rows[top : top + self.size.height - 1], 1):
                 if row != before[1][top + y - 1]:
@@ -249,7 +286,7 @@ class FixedTable(ScrollView, can_focus=True):
     @property
     def spans(self) -> tuple[Span, ...]:
         """The place of each column."""
-        return column_spans(self.columns, self.size.width)
+        return fit_content(self.columns, self.size.width, self._lengths)
 
     def is_wider_than(self, width: int) -> bool:
         """Return True if the table would need a horizontal scroll bar at this width."""
@@ -411,11 +448,13 @@ class FixedTable(ScrollView, can_focus=True):
                 segments.append(Segment(part, Style.parse(part_style) + overlay))
                 offset += length
             if cell.parts:
-                segments.append(Segment(" " * gap, overlay))
+                segments.append(
+                    Segment(" " * (max(0, width - cell_width(cell.text)) + gap), overlay)
+                )
                 continue
             style = Style.parse(cell.style) + overlay if cell.style else overlay
             # Truncate long text before the expensive escaping, leaving room for combining marks.
-            prefix = cell.text[: (width + 1) * (1 + MARKS_MAX)]
+            prefix = cell.text[: (width + 1) * (1 + MARKS_MAX) + _NUMBER_LENGTH_MAX]
             segments.append(Segment(_fit(prefix, width, column.right, cell.separator), style))
             if gap > 1:
                 segments.append(Segment(" ", overlay))
@@ -429,4 +468,10 @@ def _with_cut_mark(line: Strip, x: int, style: Style) -> Strip:
 @lru_cache(maxsize=4096)
 def _fit(text: str, width: int, right: bool, separator: str) -> str:
     """Fit text to its column and append the separator. Cached because cells rarely change."""
-    return fit_to_width(stabilize_width(text), width, right=right) + separator
+    text = stabilize_width(text)
+    if cell_width(text) > width:
+        end = len(truncate(text, width)) - len(_CUT_MARK)
+        numbers = (number.span() for number in _NUMBER.finditer(text))
+        end = next((start for start, stop in numbers if start < end < stop), end)
+        text = text[:end] + _CUT_MARK
+    return fit_to_width(text, width, right=right) + separator

@@ -3,6 +3,7 @@
     python -m tests.dashboard.search --start 5000 --seeds 20 --steps 200
     python -m tests.dashboard.search --target live --sweep markup absent
     python -m tests.dashboard.search --widths dead-nodes long-names
+    python -m tests.dashboard.search --target replay --widths recovery
 
 Each distinct crash is shrunk and printed once. The exit code is 1 if there was any.
 """

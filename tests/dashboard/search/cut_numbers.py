@@ -1,4 +1,7 @@
-"""The check that each number on the screen is whole, visibly shortened, or absent.
+"""The check that each number on the screen is whole or absent.
+
+Only the edge of a table that scrolls sideways may cut one, and must mark the cut. A table may drop
+a number only if its spacing would not make room for it.
 
 It compares the finished screen with the text that each widget was given, so it also sees what a
 border, a scroll bar or a neighboring pane covers.
@@ -14,14 +17,26 @@ from textual.screen import Screen
 from textual.widget import Widget
 
 from kvctl.dashboard.app import KvctlApp
-from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, FixedTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import stabilize_width
 
 WIDTHS = range(80, 161)
 HEIGHT = 30
+MOMENT_MS = 1000
 _MARKS = frozenset("~…")
 _NUMBER = re.compile(r"\d(?:[\d.,]*\d)?")
+_QUANTITY = re.compile(r"(?<!\S)\d{1,9}(?:[.,]\d+)*[a-zA-Z%]{0,3}(?!\S)")
+
+
+def every_moment(app: KvctlApp) -> Iterator[tuple]:
+    """Yield the steps that show each page of a replay at 80x24, from its end back to its start."""
+    replay = app.monitor.replay
+    assert replay is not None
+    yield "resize", 80, 24
+    for at_ms in range(replay.recording.ended_ms, replay.recording.began_ms, -MOMENT_MS):
+        replay.seek(at_ms)
+        yield from (("prompt", "colon", page) for page in app.navigator.names)
 
 
 def every_width(app: KvctlApp) -> Iterator[tuple]:
@@ -33,7 +48,7 @@ def every_width(app: KvctlApp) -> Iterator[tuple]:
 
 
 def cut_numbers(screen: Screen) -> list[tuple[str, str]]:
-    """Return (intended text, visible text) for each number that is cut without a mark."""
+    """Return (intended text, visible text) for each cell or line that cuts a number."""
     reader, cut = _ScreenReader(screen), []
     for widget in screen._compositor.visible_widgets:
         if isinstance(widget, FixedTable):
@@ -62,14 +77,27 @@ class _ScreenReader:
 def _cut_cells(table: FixedTable, reader: _ScreenReader) -> Iterator[tuple[str, str]]:
     content, visible = table.content_region, reader.visible_region(table)
     rows = table.rows[table.scroll_offset.y :][: content.height]
+    spacing = content.width - SCROLLBAR_WIDTH - sum(s.width + 1 for s in table.spans if s.width)
     for y, row in enumerate(rows, content.y + 1):
         x = content.x - table.scroll_offset.x
-        for span, cell in zip(table.spans, row.cells, strict=False):
-            shown = reader.read(Region(x + span.start, y, span.width, 1).intersection(visible))
-            if shown is not None and _MARKS.isdisjoint(shown):
-                intended = stabilize_width(cell.text).strip()
-                if shown != intended and _NUMBER.search(intended):
+        for index, (span, cell) in enumerate(zip(table.spans, row.cells, strict=False)):
+            region = Region(x + span.start, y, span.width, 1)
+            shown = reader.read(region.intersection(visible))
+            intended = stabilize_width(cell.text).strip()
+            if shown is None or shown == intended or not _NUMBER.search(intended):
+                continue
+            if _MARKS.isdisjoint(shown):
+                yield intended, shown
+            elif visible.contains_region(region):
+                longest = max(len(other.cells[index].text) for other in table.rows)
+                would_fit = span.width < longest <= span.width + spacing
+                if would_fit or _ends_inside_a_quantity(intended, shown):
                     yield intended, shown
+
+
+def _ends_inside_a_quantity(intended: str, shown: str) -> bool:
+    end = len(shown) - 1
+    return any(number.start() < end < number.end() for number in _QUANTITY.finditer(intended))
 
 
 def _cut_lines(pane: WrappedText, reader: _ScreenReader) -> Iterator[tuple[str, str]]:

@@ -33,6 +33,7 @@ CLUSTER = "stage"
 """The name of a persistent cluster. A shell would not select it by default."""
 JOIN_ROUNDS = 10
 """The simulated seconds in which a node finishes joining."""
+RECOVERY_ROUNDS = 4
 
 
 class Start(NamedTuple):
@@ -47,6 +48,8 @@ class Start(NamedTuple):
     """The sides of a network partition."""
     added: tuple[str, ...] = ()
     """The names of further nodes, which join before any key is written."""
+    missed_writes: int = 0
+    """If set, the dead nodes miss this many more writes, and then restart and catch up."""
 
     @property
     def has_fault(self) -> bool:
@@ -62,6 +65,7 @@ STARTS = {
     "partition": Start(nodes=5, sides=("n1,n2", "n3,n4,n5")),
     "two-dcs": Start(nodes=4, dcs="aabb"),
     "long-names": Start(dead=("n3",), added=("storage-node-in-frankfurt-123456",)),
+    "recovery": Start(dead=("n3",), missed_writes=120),
 }
 Target = Callable[[Start, Sequence[SampleKey]], AbstractContextManager[KvctlApp]]
 """A function that creates a cluster with the given keys, and an application that shows it."""
@@ -87,6 +91,12 @@ def _setup_steps(start: Start, samples: Sequence[SampleKey]) -> Iterator[str]:
         yield "time 6s"
     for sample in samples[::2]:
         yield from lab_steps(sample)
+    if start.missed_writes:
+        for number in range(start.missed_writes):
+            yield from (f"put missed:{number} value --via n1", "settle")
+        yield "time 1s"
+        yield from (f"restart {node}" for node in start.dead)
+        yield from ("settle", "time 1s") * RECOVERY_ROUNDS
 
 
 @contextmanager
@@ -177,6 +187,10 @@ def _prepare(cluster: Cluster, start: Start, samples: Sequence[SampleKey]) -> Kv
             for sample in samples:  # Leave hints.
                 with suppress(InvalidRequestError, UnavailableError, IndeterminateError):
                     write_sample(client, sample)
+        for number in range(start.missed_writes):
+            client.put(f"missed:{number}", b"value", via="n1")
+    if start.missed_writes:
+        cluster.start(*start.dead, wait=False)
     if start.sides:
         cluster.partition(*start.sides)
     return create_live_app(cluster.name, paints_per_s=0)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.node_rows import format_count
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard, shown_in
-from tests.dashboard.search.cut_numbers import cut_numbers, every_width
+from tests.dashboard.search.cut_numbers import cut_numbers, every_moment, every_width
 from tests.dashboard.search.session import Case, check, run_steps
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, node_response
 
@@ -42,7 +43,26 @@ def test_both_edges_of_a_table_mark_a_cut_number(has_marks: bool, monkeypatch) -
     run_dashboard(scenario, *WITH_HINTS, size=(40, 24))
 
 
+@pytest.mark.parametrize("peak", [410, 99_999, 1_234_567])
+def test_a_drained_queue_shows_its_whole_peak(peak: int) -> None:
+    full = node_response("n1", NOW_MS - 500, hints=[{"target": "n3", "count": peak}])
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("4")
+        await dashboard.observe(node_response("n1", NOW_MS, hints=[]))
+        assert f"peak {format_count(peak)}" in dashboard.text
+
+    run_dashboard(scenario, *all_up(), full, size=(80, 24))
+
+
+@pytest.mark.ci
+def test_every_page_throughout_a_recovery() -> None:
+    check(run_steps(Case("replay", "recovery"), every_moment))
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("start", ["dead-nodes", "long-names"])
-def test_every_page_at_every_width(start: str) -> None:
-    check(run_steps(Case("lab", start), every_width))
+@pytest.mark.parametrize(
+    ("target", "start"), [("lab", "dead-nodes"), ("lab", "long-names"), ("replay", "recovery")]
+)
+def test_every_page_at_every_width(target: str, start: str) -> None:
+    check(run_steps(Case(target, start), every_width))
