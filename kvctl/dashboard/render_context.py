@@ -8,15 +8,20 @@ from functools import cached_property
 
 from kvctl.analysis.cluster_view.connectivity import median_phis
 from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView
-from kvctl.analysis.timeline.incidents import Incident
+from kvctl.analysis.timeline.incidents import Incident, find_incidents
 from kvctl.analysis.timeline.interventions import Intervention
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.convergence import Convergence, convergence
 from kvctl.dashboard.model.fault_summary import lettered_sides, letters_by_node, link_problems
 from kvctl.dashboard.model.incident_marks import incident_marks
-from kvctl.dashboard.model.load_incidents import load_incidents
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
-from kvctl.dashboard.model.throughput_history import Window, charted_runs, choose_window
+from kvctl.dashboard.model.throughput_history import (
+    SPANS_MS,
+    Window,
+    charted_runs,
+    choose_window,
+    reported_until_ms,
+)
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.health.availability import Ranges, ring_availability
 from kvctl.health.lateness import Lateness
@@ -101,8 +106,14 @@ class RenderContext:
         return estimate_rebalance(self.view)
 
     @cached_property
+    def incidents(self) -> list[Incident]:
+        return find_incidents(self.view.events, self.view.client_runs.values(), self.view.at_ms)
+
+    @cached_property
     def load_incidents(self) -> list[Incident]:
-        return load_incidents(self.view)
+        """The incidents that reach into the longest chart."""
+        since_ms = reported_until_ms(self.view) - SPANS_MS[-1]
+        return [incident for incident in self.incidents if incident.span.ended_ms > since_ms]
 
     @cached_property
     def incident_marks(self) -> list[Intervention]:

@@ -6,7 +6,7 @@ from kvctl.schemas.base import Document
 
 
 class TimelineRowDocument(Document):
-    """One row of `kvctl timeline`, and one line of its `-o jsonl` output."""
+    """One row of `kvctl timeline --rows`, and one line of its `-o jsonl` output."""
 
     at: int
     """Unix time in milliseconds at which the row's period begins."""
@@ -31,11 +31,72 @@ class TimelineRowDocument(Document):
     """True if the row is printed only with `--all`."""
 
 
+class CauseDocument(Document):
+    """A fault, a crash, an action on nodes or a membership change within an incident."""
+
+    at: int
+    """Unix time in milliseconds at which it began."""
+    until: int | None
+    """Unix time in milliseconds at which it ended, or null if it is still in force."""
+    kind: str
+    """The kind of the event that records it, such as `fault_set` or `operator_killed`."""
+    text: str
+    """A description. Its wording may change between releases."""
+    fault: str | None
+    """The ID of the fault, or null for any other cause."""
+    nodes: tuple[str, ...]
+    """The nodes that crashed or were acted on. Empty for any other cause."""
+
+
+class CostDocument(Document):
+    """What `kvctl bench` and the dashboard's background traffic measured during an incident."""
+
+    requests: int
+    """The number of requests that succeeded or failed."""
+    failed: int
+    """The number of requests that failed. No request is counted in two incidents."""
+    usual_p99_ms: float | None
+    """The median of each second's p99 latency in the 30 seconds of load before the incident, or
+    null if the clients had not been running."""
+    peak_p99_ms: float | None
+    """The highest p99 latency of any second, or null if no request succeeded."""
+    unmeasured_ms: int
+    """How much of the incident no client reported on."""
+
+
+class IncidentDocument(Document):
+    """One incident in the output of `kvctl timeline`."""
+
+    at: int
+    """Unix time in milliseconds at which the incident began."""
+    until: int
+    """Unix time in milliseconds at which it ended, or its end so far if it is ongoing."""
+    ongoing: bool
+    """True if the incident is not over."""
+    causes: tuple[CauseDocument, ...]
+    """The causes, oldest first. Empty if failures began without a new cause."""
+    detected_at: int | None
+    """Unix time in milliseconds at which a node first reported a symptom, or null if none did."""
+    cost: CostDocument | None
+    """The cost to the clients, or null if no client was measured."""
+    failed_attempts: int
+    """The number of attempts to which a node returned an error. A retry may have succeeded, so this
+    is not a number of failed requests."""
+    hints_delivered: int
+    """The number of hints that were delivered during the incident."""
+    in_force: tuple[str, ...]
+    """A description of each thing that the incident has left, such as a fault or siblings."""
+    lines: tuple[str, ...]
+    """The summary as the command prints it. Its wording may change between releases."""
+
+
 class TimelineDocument(Document):
     """The output of `kvctl timeline`."""
 
     rows: tuple[TimelineRowDocument, ...]
     """The rows, oldest first."""
+    incidents: tuple[IncidentDocument, ...]
+    """The incidents, oldest first."""
     incomplete_before: int | None
     """Unix time in milliseconds before which the logs may have lost records of the requested
     period, or null if they have lost none."""

@@ -45,7 +45,6 @@ from kvctl.analysis.cluster_view.snapshot import (
     RingChange,
     StateChange,
 )
-from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.health.multi_dc_quorum import with_data_centers
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.config import QuorumConfig
@@ -202,19 +201,7 @@ def _with_node(view: ClusterView, node: NodeView, at_ms: int) -> ClusterView:
         change = StateChange(at_ms, name, what, after_ms=view.nodes[name].seen_ms)
         changes = (*changes[-(STATE_CHANGES_MAX - 1) :], change)
     nodes = {**view.nodes, name: updated}
-    after = replace(view, at_ms=max(view.at_ms, at_ms), nodes=nodes, state_changes=changes)
-    return _with_blackouts(view, after)
-
-
-def _with_blackouts(before: ClusterView, after: ClusterView) -> ClusterView:
-    """Begin or extend a period in which no node responds. The first response ends it."""
-    if before.is_blacked_out and before.blackouts:
-        *earlier, current = before.blackouts
-        return replace(after, blackouts=(*earlier, Span(current.began_ms, after.at_ms)))
-    if after.is_blacked_out:
-        recent = before.blackouts[-(STATE_CHANGES_MAX - 1) :]
-        return replace(after, blackouts=(*recent, Span(after.at_ms, after.at_ms)))
-    return after
+    return replace(view, at_ms=max(view.at_ms, at_ms), nodes=nodes, state_changes=changes)
 
 
 def _describe_transition(before: ProcessStatus | None, after: ProcessStatus | None) -> str:

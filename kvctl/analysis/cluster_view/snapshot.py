@@ -327,8 +327,6 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The most recent changes, oldest first."""
     client_runs: Mapping[str, ClientRun] = {}
     """The recent runs of kvctl's own load generators, by ID."""
-    blackouts: tuple[Span, ...] = ()
-    """The most recent periods in which no node responded to its polls, oldest first."""
     siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""
     divergence: DivergenceReport | None = None

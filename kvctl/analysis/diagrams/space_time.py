@@ -33,6 +33,7 @@ from kvctl_node.protocol.events import NodeEvent
 _ROW_PX = 18
 _COLUMN_PX = 56
 _LEFT_PX = 120
+_DATE_PX = 80
 _TEXT_PX = 900
 
 
@@ -57,6 +58,8 @@ class TimelineRow(NamedTuple):
     failed: int = 0
     """The number of failed attempts that the row counts."""
     is_ongoing: bool = False
+    finding: str = ""
+    """The row's verdict on lateness, without its reporters, for the summary of an incident."""
 
     @classmethod
     def of_events(cls, text: str, events: Sequence[NodeEvent]) -> TimelineRow:
@@ -145,14 +148,21 @@ def diagram_header(nodes: Sequence[str], column_width: int) -> str:
     )
 
 
-def format_local_time(at_ms: int) -> str:
+def format_local_time(at_ms: int, *, with_date: bool = False) -> str:
     """Format a timestamp as the local time of day, with milliseconds."""
-    return f"{time.strftime('%H:%M:%S', time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
+    pattern = "%Y-%m-%d %H:%M:%S" if with_date else "%H:%M:%S"
+    return f"{time.strftime(pattern, time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
 
 
-def format_row_time(row: TimelineEntry) -> str:
+def spans_days(*times_ms: int) -> bool:
+    """Return whether the times fall on more than one local day, so that they need their dates."""
+    ends_ms = (min(times_ms), max(times_ms)) if times_ms else ()
+    return len({time.localtime(at_ms // 1000)[:3] for at_ms in ends_ms}) > 1
+
+
+def format_row_time(row: TimelineEntry, *, with_date: bool = False) -> str:
     """Format the start of a row's period. Clients report only whole seconds."""
-    text = format_local_time(row.at_ms)
+    text = format_local_time(row.at_ms, with_date=with_date)
     return text.partition(".")[0] if isinstance(row, ClientRow) else text
 
 
@@ -162,17 +172,20 @@ def timeline_text(
     describe: Callable[[NodeEvent], str] = format_event,
 ) -> str:
     """Render the diagram as plain text, with a row for each event."""
-    rows = (TimelineRow(event.at_ms, describe(event), [event], event) for event in events)
+    rows = [TimelineRow(event.at_ms, describe(event), [event], event) for event in events]
     return rows_text(rows, nodes)
 
 
-def rows_text(rows: Iterable[TimelineEntry], nodes: Sequence[str]) -> str:
+def rows_text(rows: Sequence[TimelineEntry], nodes: Sequence[str]) -> str:
     """Render the diagram as plain text."""
     width = max([4, *(cell_width(stabilize_width(name)) + 1 for name in nodes)])
-    lines = [f"{'time':<13} {diagram_header(nodes, width)}  event"]
+    with_date = spans_days(*(row.at_ms for row in rows))
+    time_width = len(format_local_time(0, with_date=with_date)) + 1
+    lines = [f"{'time':<{time_width}} {diagram_header(nodes, width)}  event"]
     for row in rows:
         lanes = diagram_row(row, nodes, width)
-        lines.append(f"{format_row_time(row):<13} {lanes}  {row.text}")
+        when = format_row_time(row, with_date=with_date)
+        lines.append(f"{when:<{time_width}} {lanes}  {row.text}")
     return "\n".join(line.rstrip() for line in lines) + "\n"
 
 
@@ -182,9 +195,11 @@ def timeline_svg(rows: Sequence[TimelineEntry], nodes: Sequence[str], colors: Se
     The markers match the text version, and arrows lead from causes to their effects.
     """
     height = _ROW_PX * (len(rows) + 3)
-    width = _LEFT_PX + _COLUMN_PX * len(nodes) + _TEXT_PX
+    with_date = spans_days(*(row.at_ms for row in rows))
+    left_px = _LEFT_PX + _DATE_PX * with_date
+    width = left_px + _COLUMN_PX * len(nodes) + _TEXT_PX
     node_colors = dict(zip(nodes, colors, strict=True))
-    node_x = {name: _LEFT_PX + _COLUMN_PX * index + 16 for index, name in enumerate(nodes)}
+    node_x = {name: left_px + _COLUMN_PX * index + 16 for index, name in enumerate(nodes)}
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" '
         'font-family="monospace" font-size="12">',
@@ -199,12 +214,12 @@ def timeline_svg(rows: Sequence[TimelineEntry], nodes: Sequence[str], colors: Se
             f'fill="{node_colors[name]}">{html.escape(escape_unprintable(name))}</text>'
             f'<line x1="{x}" y1="{_ROW_PX + 6}" x2="{x}" y2="{height}" stroke="#cccccc"/>'
         )
-    text_x = _LEFT_PX + _COLUMN_PX * len(nodes) + 8
+    text_x = left_px + _COLUMN_PX * len(nodes) + 8
     parts += _svg_arrows(rows, node_x)
     for index, row in enumerate(rows):
-        y = _row_y(index)
+        y, when = _row_y(index), format_row_time(row, with_date=with_date)
         parts.append(
-            f'<text x="8" y="{y + 4}" fill="#666666">{format_row_time(row)}</text>'
+            f'<text x="8" y="{y + 4}" fill="#666666">{when}</text>'
             f'<text x="{text_x}" y="{y + 4}">{html.escape(row.text)}</text>'
         )
         parts += _svg_markers(row, y, node_x, node_colors)

@@ -1,9 +1,13 @@
-"""Incidents: the faults that were injected, and what they cost the clients.
+"""Incidents: their causes, their detection, their cost and the recovery.
 
 * `interventions`: the faults, actions, crashes and membership changes.
 * `crash_times`: when the crashes happened, which kvctl notices only later.
 * `failure_periods`: groups reports of failures into periods.
-* `incidents`: what each period cost the clients, as far as that is known.
+* `causes`: pairs each intervention with whatever ended it.
+* `transfers`: the rebuilds and the streaming of ranges.
+* `incidents`: divides the history into incidents.
+* `incident_detection`, `incident_cost` and `incident_recovery`: the facts about one incident.
+* `incident_summary`: the summary that `kvctl timeline` and the dashboard show.
 * `timeline_rows`: the rows of `kvctl timeline` and of the dashboard's timeline page.
 * `action_rows`: the rows about those interventions.
 * `reaction_rows`: the rows about what the nodes detected and did.

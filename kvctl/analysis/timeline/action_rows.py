@@ -59,7 +59,7 @@ def describe_action(action: Action) -> str:
             ending = _ENDINGS.get(first.by, "healed {}").format(first.fault)
             text = f"{ending}: {fault_label(action.fault)}" if action.fault else ending
         case _ if action.fault:
-            text = f"injected {action.fault.id}: {describe_fault(action.fault)}"
+            text = f"injected {action.fault.id}: {_describe_fault(action.fault)}"
         case _:
             return describe_events(action.events)
     return escape_unprintable(text)
@@ -75,13 +75,20 @@ def _describe_crash(action: Action) -> str:
     return f"{text}  ({'; '.join(notes)})" if notes else text
 
 
-def describe_fault(fault: LinkFault) -> str:
-    """Describe a fault with its links and its effect. The caller must escape the result."""
+def _describe_fault(fault: LinkFault) -> str:
+    effect = unnamed_effect(fault)
+    return f"{name_fault(fault)}  ({effect})" if effect else name_fault(fault)
+
+
+def name_fault(fault: LinkFault) -> str:
+    """Name a fault with its links or its nodes. The caller must escape the result."""
     if fault.kind == "partition" and (groups := partition_groups(fault)):
         return f"partition {' | '.join(sorted(map(format_names, groups)))}"
-    text = fault_label(fault)
-    if fault.kind in ("link", "partition"):
-        text += f" {format_links(fault)}"
+    has_links = fault.kind in ("link", "partition")
+    return f"{fault_label(fault)} {format_links(fault)}" if has_links else fault_label(fault)
+
+
+def unnamed_effect(fault: LinkFault) -> str:
+    """Describe a fault's effect, or return "" if its name says everything."""
     is_implied = fault.cuts or (fault.disk_full and not fault.disk_delay_ms)
-    effect = "" if is_implied else format_effect(fault)
-    return f"{text}  ({effect})" if effect else text
+    return "" if is_implied else format_effect(fault)

@@ -13,17 +13,11 @@ from msgspec.structs import asdict, replace
 
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
-from kvctl_node.protocol.events import NodeEvent, RequestsFailed, WasStalled
+from kvctl_node.protocol.events import NodeEvent, RequestsFailed
 
 FAILURE_KIND = "requests_failed"
 PERIOD_GAP_MAX_MS = 3000
 """The longest pause between the failures of one period. Requests that time out fail in bursts."""
-BACKLOG_MS = 2500
-"""How long a resumed node can take to work off the requests that arrived while it was paused."""
-PAUSE_MS_MIN = 2500
-"""The shortest pause that clients give up on. A busy host stalls a node for less."""
-_POLL_LEAD_MS = 1200
-"""How long before a node resumed its first load sample can begin."""
 
 _Report = TypeVar("_Report")
 
@@ -46,10 +40,6 @@ class Span(NamedTuple):
     def length(self) -> str:
         """The duration as text, in whole seconds and at least one."""
         return format_duration(max(1, round(self.duration_ms / 1000)))
-
-    def covers(self, other: Span) -> bool:
-        """Return whether `other` is within this span, give or take the second of one report."""
-        return max(self.began_ms - other.began_ms, other.ended_ms - self.ended_ms) <= 1000
 
     def is_open(self, now_ms: int) -> bool:
         """Return whether a failure at `now_ms` would still belong to this period."""
@@ -129,20 +119,6 @@ def failure_periods(events: Iterable[NodeEvent]) -> list[tuple[Failures, list[No
         (reduce(add, (failures for failures, _ in group)), [event for _, event in group])
         for _, group in group_periods(reports, lambda report: report[0].span)
     ]
-
-
-def follows_pause(span: Span, events: Iterable[NodeEvent]) -> bool:
-    """Return whether a period is confined to the moments around the end of a node's pause.
-
-    The node then answers the requests that were waiting for it, which their clients have long since
-    abandoned or sent elsewhere.
-    """
-    return any(
-        event.at_ms - _POLL_LEAD_MS <= span.began_ms
-        and event.at_ms <= span.ended_ms <= event.at_ms + BACKLOG_MS
-        for event in events
-        if isinstance(event, WasStalled) and event.stalled_ms >= PAUSE_MS_MIN
-    )
 
 
 def merge_reports(earlier: NodeEvent, later: NodeEvent) -> NodeEvent | None:

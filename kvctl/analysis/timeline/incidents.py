@@ -1,296 +1,208 @@
-"""The periods in which clients were, or may have been, affected.
+"""The division of a cluster's history into incidents.
 
-Only a client knows what became of a request. A node counts an attempt that the client retried
-elsewhere, and a response that never arrived, but not a request that never reached it. The
-incidents of kvctl's own clients thus have an exact cost, and those of the nodes are only evidence.
+    kill n2   failures   handoff          start n2   handoff
+       ├─────────┴──────────┴──╌╌╌╌┤         ├──────────┤
+       a burst, and 10 quiet seconds         a later burst, which continues the incident
+
+A *burst* begins with a cause, the end of a cause, or a failure. Those, and any handoff or rebuild,
+prolong it. It ends at `kvctl down`, or once `QUIET_MS` pass without any of them. Each burst is an
+incident, unless it has no new cause and ends an earlier one. It then continues that one's incident.
+
+Every sample and every event is looked up by one time, so it belongs to at most one incident. Each
+failure prolongs a burst, so it belongs to exactly one.
 """
 
 from __future__ import annotations
 
 import math
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
-from enum import IntEnum, auto
+from bisect import bisect_right
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.snapshot import STALL_MS, ClientRun, ClusterView, LoadSample
-from kvctl.analysis.timeline.failure_periods import (
-    Span,
-    failure_periods,
-    follows_pause,
-    group_periods,
-)
-from kvctl.analysis.timeline.interventions import find_actions
-from kvctl.engine.operator_events import OPERATOR_KINDS, OperatorAction
-from kvctl_node.protocol.link_fault import CLIENT, LinkFault
-from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S, RequestCounts
+from kvctl.analysis.cluster_view.snapshot import ClientRun, LoadSample
+from kvctl.analysis.timeline.causes import DOWN, Cause, Ending, find_causes
+from kvctl.analysis.timeline.failure_periods import Span
+from kvctl.analysis.timeline.transfers import find_transfers
+from kvctl_node.protocol.events import CopiesBroughtHome, HintDelivered, NodeEvent, RequestsFailed
 
-SLOW_FACTOR, SLOW_MS_MIN = 10, 50
-"""A p99 is slow from this multiple of the usual one, provided that it reaches the minimum."""
-SLOW_DURATION_MS_MIN = 3000
-"""The shortest slow period. A busy host causes shorter ones."""
-VERY_SLOW_MS = 500
-"""A p99 that is slow whatever the usual one is, and however briefly it lasts."""
-BLACKOUT_MS_MIN = 2000
-"""The shortest time without responses that counts. A busy dashboard can miss a round of polls."""
-_STOPPING_ACTIONS = (OperatorAction.KILL, OperatorAction.STOP, OperatorAction.PAUSE)
+QUIET_MS = 10_000
 
 
-class IncidentKind(IntEnum):
-    """What was observed, from the most direct evidence of a cost to the least."""
+@dataclass(eq=False)
+class Incident:
+    """Some causes, and everything that was observed while they had their effect."""
 
-    CLIENT_FAILURE = auto()
-    FAILED_ATTEMPTS = auto()
-    BLACKOUT = auto()
-    LINK_CUT = auto()
-    CLIENT_SLOWDOWN = auto()
-    NODE_SLOWDOWN = auto()
-
-
-class Incident(NamedTuple):
-    """A period, and whatever is known about its cost."""
-
-    kind: IncidentKind
-    load: LoadSample
-    """The total of the period's samples."""
-    is_ongoing: bool
-    """Whether the period can still grow."""
-    peak_p99_ms: float | None = None
-    runs: Sequence[ClientRun] = ()
-    """The runs whose requests these are. Empty if the figures are the nodes'."""
-    is_backlog: bool = False
-    """Whether the attempts failed as a stalled node resumed, and may have been abandoned."""
+    causes: list[Cause]
+    earlier_causes: list[Cause]
+    """The causes that were already in force when the incident began."""
+    foreign_endings: list[tuple[Cause, Ending]] = field(default_factory=list)
+    """The ends of other incidents' causes that fell within this one."""
+    periods: list[Span] = field(default_factory=list)
+    """One period, or several if other incidents came between its bursts."""
+    is_over: bool = True
+    samples: list[tuple[ClientRun, LoadSample]] = field(default_factory=list)
+    events: list[NodeEvent] = field(default_factory=list)
 
     @property
     def span(self) -> Span:
-        return self.load.span
+        return Span(self.periods[0].began_ms, self.periods[-1].ended_ms)
 
-    @property
-    def failed(self) -> int:
-        return self.load.failed
-
-    @property
-    def clients(self) -> str:
-        return name_clients(self.runs)
+    def reaches(self, since_ms: float) -> bool:
+        """Return whether the incident, or one of its causes, lasted until `since_ms` or later."""
+        is_in_force = any(cause.is_in_force(max(since_ms, cause.at_ms)) for cause in self.causes)
+        return self.span.ended_ms >= since_ms or not self.is_over or is_in_force
 
 
-def name_clients(runs: Iterable[ClientRun]) -> str:
-    """Return a phrase such as `bench`, `T` or `2 benchmarks and T`."""
-    sources = Counter(run.source for run in runs)
-    benchmarks = "bench" if sources["bench"] == 1 else f"{sources['bench']} benchmarks"
-    names = {benchmarks: sources["bench"], "T": sources["T"]}
-    return " and ".join(name for name, count in names.items() if count)
+class _Activity(NamedTuple):
+    """Something that prolongs a burst."""
+
+    span: Span
+    can_begin: bool = True
+    cause: Cause | None = None
+    ending: Ending | None = None
+    """The end of `cause`, or None if this is its beginning."""
 
 
-# ---------------------------------------------------------------- kvctl's own clients
+@dataclass
+class _Burst:
+    activities: list[_Activity]
+    ended_ms: int
+    closed_ms: float
+    """The time of the next `kvctl down`, or infinity."""
+
+    @cached_property
+    def began_ms(self) -> int:
+        """The time of the first action, unless a failure was complete before it.
+
+        A client reports whole seconds, so the sample with the first failure can predate the cause.
+        """
+        openers = (item for item in self.activities if item.can_begin)
+        first = min(openers, key=lambda item: (item.span.ended_ms, not item.cause))
+        return (first if first.cause else self.activities[0]).span.began_ms
 
 
-def is_measured(view: ClusterView, span: Span) -> bool:
-    """Return whether a run has reported on all of `span`, or will with its next report."""
-    for run in view.client_runs.values():
-        spans = run.measured_spans
-        if spans and run.is_running(view.at_ms) and not run.is_in_setup:
-            spans[-1] = Span(spans[-1].began_ms, view.at_ms)
-        if any(measured.covers(span) for measured in spans):
-            return True
-    return False
-
-
-def client_failures(runs: Iterable[ClientRun], now_ms: int) -> list[Incident]:
-    """Return the periods in which requests failed, with the stalls that led to their timeouts."""
-    disrupted = [(run, sample) for run in runs for sample in run.samples if sample.is_disrupted]
-    periods = _client_incidents(IncidentKind.CLIENT_FAILURE, disrupted, now_ms)
-    return [incident for incident in periods if incident.failed]
-
-
-def client_slowdowns(view: ClusterView, since_ms: int, now_ms: int) -> list[Incident]:
-    """Return the periods in which requests were slow or stalled."""
-    slow = [
-        (run, sample)
-        for run in view.client_runs.values()
-        for sample in _slow_samples(list(_undisturbed_samples(run)), since_ms)
-    ]
-    return list(filter(_is_notable, _client_incidents(IncidentKind.CLIENT_SLOWDOWN, slow, now_ms)))
-
-
-def _undisturbed_samples(run: ClientRun) -> Iterator[LoadSample]:
-    """Yield the samples whose latency does not include a suspension of the client itself."""
-    resumed = {gap.ended_ms for gap in run.gaps}
-    resumed_ms = 0
-    for sample in run.samples:
-        if sample.began_ms in resumed:
-            resumed_ms = sample.began_ms
-        if sample.began_ms - max(sample.p99_ms or 0, sample.oldest_waiting_ms) >= resumed_ms:
-            yield sample
-
-
-def _client_incidents(
-    kind: IncidentKind, samples: Iterable[tuple[ClientRun, LoadSample]], now_ms: int
+def find_incidents(
+    events: Sequence[NodeEvent], runs: Collection[ClientRun], now_ms: int
 ) -> list[Incident]:
-    incidents = []
-    for span, group in group_periods(samples, lambda pair: _affected_span(pair[1])):
-        runs = list({id(run): run for run, _ in group}.values())
-        is_over = all(run.has_ended or run.is_in_setup for run in runs)
-        is_ongoing = span.is_open(now_ms) and not is_over
-        incident = _sum_up(kind, span, [sample for _, sample in group], is_ongoing=is_ongoing)
-        incidents.append(incident._replace(runs=runs))
-    return incidents
+    """Return the incidents in the order in which they began."""
+    causes = find_causes(events)
+    shutdowns_ms = [cause.at_ms for cause in causes if cause.is_shutdown]
+    activities = [*_actions(causes), *_failures(events, runs), *_repairs(events, now_ms)]
+    owned: list[tuple[_Burst, Incident]] = []
+    owners: dict[Cause, tuple[_Burst, Incident]] = {}
+    for burst in _bursts(activities, shutdowns_ms):
+        incident = _continued_incident(burst, owners) or _new_incident(burst, causes)
+        _add_period(incident, burst, now_ms, follows=bool(owned) and owned[-1][1] is incident)
+        incident.foreign_endings += [
+            (cause, ending)
+            for _, _, cause, ending in burst.activities
+            if cause and ending and cause not in incident.causes
+        ]
+        owned.append((burst, incident))
+        owners |= dict.fromkeys(incident.causes, owned[-1])
+    _distribute(owned, events, runs)
+    return list(dict.fromkeys(incident for _, incident in owned))
 
 
-def _affected_span(sample: LoadSample) -> Span:
-    """Return the sample's interval, from the start of a stall that began in the previous one."""
-    waited_ms = sample.oldest_waiting_ms - sample.duration_ms if sample.is_stalled else 0
-    return Span(sample.began_ms - min(max(0, waited_ms), STALL_MS), sample.at_ms)
+def _actions(causes: Iterable[Cause]) -> Iterator[_Activity]:
+    for cause in causes:
+        if not cause.is_shutdown:
+            yield _Activity(Span(cause.at_ms, cause.at_ms), cause=cause)
+            for ending in cause.endings:
+                if ending.verb != DOWN:
+                    yield _Activity(Span(ending.at_ms, ending.at_ms), cause=cause, ending=ending)
 
 
-def _sum_up(
-    kind: IncidentKind, span: Span, samples: Sequence[LoadSample] = (), *, is_ongoing: bool
-) -> Incident:
-    peak_p99_ms = max(map(_p99_at_least_ms, samples), default=None)
-    return Incident(kind, LoadSample.total(span, samples), is_ongoing, peak_p99_ms or None)
+def _failures(events: Iterable[NodeEvent], runs: Iterable[ClientRun]) -> Iterator[_Activity]:
+    """Yield the failed requests, and the failed attempts, which stand for other clients."""
+    for run in runs:
+        for sample in run.samples:
+            if sample.is_disrupted:
+                yield _Activity(sample.span, can_begin=bool(sample.failed))
+    for event in events:
+        if isinstance(event, RequestsFailed):
+            yield _Activity(Span(event.first_ms, event.last_ms))
 
 
-# ---------------------------------------------------------------- latency
+def _repairs(events: Sequence[NodeEvent], now_ms: int) -> Iterator[_Activity]:
+    for event in events:
+        if isinstance(event, HintDelivered | CopiesBroughtHome):
+            yield _Activity(Span(event.at_ms, event.at_ms), can_begin=False)
+    for start, end in find_transfers(events):
+        yield _Activity(Span(start.at_ms, end.at_ms if end else now_ms), can_begin=False)
 
 
-def _p99_at_least_ms(sample: LoadSample) -> float:
-    """Return a client's p99, or the lower bound of a node's, or 0 if no request succeeded."""
-    if sample.p99_ms is not None:
-        return sample.p99_ms
-    buckets = sample.counts.latency_buckets
-    above = sum(buckets) / 100
-    for index in range(min(len(buckets) - 1, len(LATENCY_BOUNDS_S)), 0, -1):
-        above -= buckets[index]
-        if above < 0:
-            return 1000 * LATENCY_BOUNDS_S[index - 1]
-    return 0.0
+def _bursts(activities: Iterable[_Activity], shutdowns_ms: Sequence[int]) -> list[_Burst]:
+    bursts: list[_Burst] = []
+    for activity in sorted(activities, key=lambda activity: activity.span.began_ms):
+        began_ms, ended_ms = activity.span
+        last = bursts[-1] if bursts else None
+        if last and began_ms < min(last.ended_ms + QUIET_MS, last.closed_ms):
+            last.activities.append(activity)
+            last.ended_ms = max(last.ended_ms, ended_ms)
+        elif activity.can_begin:
+            closed_ms = next((at_ms for at_ms in shutdowns_ms if at_ms > began_ms), math.inf)
+            bursts.append(_Burst([activity], ended_ms, closed_ms))
+    return bursts
 
 
-def _slow_samples(samples: Sequence[LoadSample], since_ms: int) -> list[LoadSample]:
-    latencies = list(map(_p99_at_least_ms, samples))
-    ranked = sorted(filter(None, latencies)) or [0.0]
-    usual_ms = ranked[len(ranked) // 10]
-    slow_ms = min(max(SLOW_MS_MIN, SLOW_FACTOR * usual_ms), VERY_SLOW_MS)
-    return [
-        sample
-        for sample, p99_ms in zip(samples, latencies, strict=True)
-        if sample.at_ms > since_ms and (p99_ms >= slow_ms or sample.is_stalled)
+def _continued_incident(
+    burst: _Burst, owners: dict[Cause, tuple[_Burst, Incident]]
+) -> Incident | None:
+    """Return the latest incident with a cause that the burst ends, if it has no new cause."""
+    ended = [item.cause for item in burst.activities if item.cause]
+    if not all(cause in owners for cause in ended):
+        return None
+    # No incident continues across `kvctl down`.
+    incidents = [
+        owners[cause][1] for cause in ended if owners[cause][0].closed_ms == burst.closed_ms
     ]
+    return max(incidents, key=lambda incident: incident.span.began_ms, default=None)
 
 
-def _is_notable(slowdown: Incident) -> bool:
-    is_very_slow = slowdown.peak_p99_ms is None or slowdown.peak_p99_ms >= VERY_SLOW_MS
-    return is_very_slow or slowdown.span.duration_ms >= SLOW_DURATION_MS_MIN
+def _new_incident(burst: _Burst, causes: Iterable[Cause]) -> Incident:
+    own = [item.cause for item in burst.activities if item.cause and not item.ending]
+    before_ms = burst.began_ms - 1
+    return Incident(own, [cause for cause in causes if cause.is_in_force(before_ms)])
 
 
-# ---------------------------------------------------------------- the nodes
+def _add_period(incident: Incident, burst: _Burst, now_ms: int, *, follows: bool) -> None:
+    """Add a burst, with its quiet seconds if a cause stays in force during them."""
+    ended_ms = burst.ended_ms
+    if any(cause.is_in_force(ended_ms) for cause in incident.causes):
+        ended_ms = max(ended_ms, min(ended_ms + QUIET_MS, now_ms))
+    began_ms = incident.periods.pop().began_ms if follows else burst.began_ms
+    incident.periods.append(Span(began_ms, int(min(ended_ms, burst.closed_ms))))
+    incident.is_over = now_ms >= burst.ended_ms + QUIET_MS or burst.closed_ms < math.inf
 
 
-def failed_attempts(view: ClusterView, now_ms: int) -> list[Incident]:
-    """Return the periods in which the nodes rejected attempts or reported them as unknown.
+def _distribute(
+    owned: Sequence[tuple[_Burst, Incident]], events: Iterable[NodeEvent], runs: Iterable[ClientRun]
+) -> None:
+    """Give each event and sample to the incident of the latest burst before it, if it is close."""
+    starts_ms = [burst.began_ms for burst, _ in owned]
 
-    They come from the events, which also cover the time before the view began. Nodes before release
-    0.17.0 log none, so their samples are used.
-    """
-    logged = [
-        Incident(
-            IncidentKind.FAILED_ATTEMPTS,
-            LoadSample(
-                *failures.span, RequestCounts(rejected=failures.rejected, unknown=failures.unknown)
-            ),
-            failures.span.is_open(now_ms),
-            is_backlog=follows_pause(failures.span, view.events),
-        )
-        for failures, _ in failure_periods(view.events)
-    ]
-    samples = (sample for node in view.nodes.values() for sample in node.load)
-    failing = (sample for sample in samples if sample.is_estimate and sample.failed)
-    estimated = _node_incidents(IncidentKind.FAILED_ATTEMPTS, failing, now_ms)
-    return sorted((*logged, *estimated), key=lambda incident: incident.span)
+    def owner(at_ms: int, began_ms: int, *, includes_quiet: bool = False) -> Incident | None:
+        """Return the owner of something that lasted from `began_ms` to `at_ms`."""
+        if not (index := bisect_right(starts_ms, at_ms)):
+            return None
+        burst, incident = owned[index - 1]
+        period = next(span for span in reversed(incident.periods) if span.began_ms <= at_ms)
+        until_ms = max(period.ended_ms, burst.ended_ms + QUIET_MS * includes_quiet)
+        return incident if began_ms <= until_ms and began_ms < burst.closed_ms else None
 
-
-def node_slowdowns(view: ClusterView, since_ms: int, now_ms: int) -> list[Incident]:
-    """Return the periods in which some node was slow to respond. The peak is a lower bound."""
-    slow = [
-        sample
-        for node in view.nodes.values()
-        for sample in _slow_samples(view.without_setup(node.load), since_ms)
-    ]
-    return [
-        incident
-        for incident in _node_incidents(IncidentKind.NODE_SLOWDOWN, slow, now_ms)
-        if _is_notable(incident) and not follows_pause(incident.span, view.events)
-    ]
-
-
-def _node_incidents(
-    kind: IncidentKind, samples: Iterable[LoadSample], now_ms: int
-) -> list[Incident]:
-    return [
-        _sum_up(kind, span, group, is_ongoing=span.is_open(now_ms))
-        for span, group in group_periods(samples, lambda sample: sample.span)
-    ]
-
-
-def _conditions(kind: IncidentKind, spans: Iterable[Span], until_ms: float) -> list[Incident]:
-    """Return an incident for each period of `spans`. It is ongoing if it lasts to `until_ms`."""
-    return [
-        _sum_up(kind, span, is_ongoing=span.ended_ms >= until_ms)
-        for span, _ in group_periods(spans, lambda span: span)
-    ]
-
-
-def blackouts(view: ClusterView) -> list[Incident]:
-    """Return the periods in which no node responded, according to the events or the polls.
-
-    The polls count only while no client is measuring, because a busy dashboard can miss them.
-    """
-    polled = [span for span in view.blackouts if span.duration_ms >= BLACKOUT_MS_MIN]
-    polled += [Span(view.at_ms, view.at_ms)] if view.is_blacked_out else ()
-    spans = [*_logged_blackouts(view), *(span for span in polled if not is_measured(view, span))]
-    until_ms = view.at_ms if view.is_blacked_out else math.inf
-    return _conditions(IncidentKind.BLACKOUT, spans, until_ms)
-
-
-def _logged_blackouts(view: ClusterView) -> Iterator[Span]:
-    """Yield the periods in which the operator had killed, stopped or paused every node."""
-    stopped: set[str] = set()
-    began_ms = None
-    for event in sorted(view.events, key=lambda event: event.at_ms):
-        action, member = OPERATOR_KINDS.get(event.kind), event.subject
-        if event.kind in ("node_started", "was_stalled"):  # Not every recovery is an action.
-            stopped.discard(event.node)
-        elif action in _STOPPING_ACTIONS:
-            stopped.add(member)
-        elif action is not None and action.is_recovery:
-            stopped.discard(member)
+    for event in events:
+        if isinstance(event, RequestsFailed):
+            incident = owner(event.last_ms, event.first_ms)
         else:
-            continue
-        if stopped.issuperset(view.nodes):
-            began_ms = began_ms or event.at_ms
-        elif began_ms is not None:
-            yield Span(began_ms, event.at_ms)
-            began_ms = None
-    if began_ms is not None and view.is_blacked_out:
-        yield Span(began_ms, view.at_ms)
-
-
-def client_link_cuts(view: ClusterView) -> list[Incident]:
-    """Return the periods in which a fault dropped all requests or replies on some client link."""
-    began_ms = {
-        fault.id: onset.at_ms
-        for fault in view.faults.values()
-        if _cuts_clients(fault) and (onset := view.fault_onsets.get(fault.id))
-    }
-    ended_ms = dict.fromkeys(began_ms, view.at_ms)
-    for action in find_actions(view.events):
-        if action.fault is not None and _cuts_clients(action.fault):
-            times_ms = began_ms if action.events[0].kind == "fault_set" else ended_ms
-            times_ms[action.fault.id] = action.at_ms
-    spans = [Span(began_ms[fault_id], at_ms) for fault_id, at_ms in ended_ms.items()]
-    return _conditions(IncidentKind.LINK_CUT, spans, view.at_ms)
-
-
-def _cuts_clients(fault: LinkFault) -> bool:
-    resets_all = fault.reset is True and not fault.is_selective
-    return fault.touches(CLIENT) and (fault.cuts or resets_all)
+            incident = owner(event.at_ms, event.at_ms, includes_quiet=True)
+        if incident:
+            incident.events.append(event)
+    for run in runs:
+        for sample in run.samples:
+            # A slow response belongs to the time at which its request was sent.
+            sent_ms = min(sample.began_ms, sample.at_ms - int(sample.p99_ms or 0))
+            if incident := owner(sample.at_ms, sent_ms):
+                incident.samples.append((run, sample))

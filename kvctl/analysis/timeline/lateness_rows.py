@@ -143,19 +143,25 @@ class LatenessReplay:
             else:
                 evidence = _evidence(burst, {name}, "peer_late")
                 source = "" if late.observers else _reporters(evidence, {name})
-                yield _row(describe_late_node(name, late) + source, evidence, {name})
+                yield _verdict_row(describe_late_node(name, late), source, evidence, {name})
         if all(_is_close(before.links.get(link, 0), links[link]) for link in links):
             links = {link: before.links[link] for link in links}
         else:
             (text,) = describe_lateness(now._replace(nodes={}), len(measured))
             ends = set[str]().union(*links)
             evidence = _evidence(burst, ends, "peer_late")
-            yield _row(text + _reporters(evidence, ends), evidence, ends)
+            yield _verdict_row(text, _reporters(evidence, ends), evidence, ends)
         self._shown = now._replace(nodes=nodes, links=links)
 
 
 def _is_close(first_ms: int, second_ms: int) -> bool:
     return max(first_ms, second_ms) < FIGURE_RATIO_MAX * min(first_ms, second_ms)
+
+
+def _verdict_row(
+    verdict: str, source: str, evidence: Sequence[NodeEvent], nodes: set[str]
+) -> TimelineRow:
+    return _row(verdict + source, evidence, nodes)._replace(finding=escape_unprintable(verdict))
 
 
 def _recovery_row(subject: str, burst: Sequence[NodeEvent], nodes: set[str]) -> TimelineRow:

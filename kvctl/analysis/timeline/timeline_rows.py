@@ -1,4 +1,4 @@
-"""The rows of the timeline, which give an incident's cause, detection, cost and recovery.
+"""The rows of the timeline: everything that happened, with related events folded together.
 
     12:00:10.080  operator killed n2,n3
     12:00:10      1,500 requests from bench failed within 15s
@@ -23,16 +23,22 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from operator import attrgetter
 
-from kvctl.analysis.cluster_view.snapshot import ClientRun
+from kvctl.analysis.cluster_view.snapshot import STALL_MS, ClientRun, LoadSample
 from kvctl.analysis.diagrams.space_time import ClientRow, TimelineEntry, TimelineRow
 from kvctl.analysis.event_format import PACE_KINDS, is_routine
 from kvctl.analysis.happened_before import event_key
 from kvctl.analysis.timeline.action_rows import action_rows
-from kvctl.analysis.timeline.failure_periods import failure_periods, read_failures
-from kvctl.analysis.timeline.incidents import Incident, client_failures
+from kvctl.analysis.timeline.failure_periods import (
+    Span,
+    failure_periods,
+    group_periods,
+    read_failures,
+)
+from kvctl.analysis.timeline.incident_cost import name_clients
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS, Action, find_actions
 from kvctl.analysis.timeline.lateness_rows import LatenessReplay
 from kvctl.analysis.timeline.reaction_rows import final_deliveries, plain_row, reaction_rows
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.processes.client_load import ROW_INTERVAL_MS
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
@@ -56,7 +62,8 @@ def timeline_rows(
     for event in events:
         phases[bisect_right(times_ms, event.at_ms)].append(event)
     joining = {item.node for item in events if item.kind == "node_started" and item.generation == 1}
-    lateness = LatenessReplay(set(members) - joining, replica_timeout_ms)
+    everyone = {*members, *(event.node for event in events)} - {OPERATOR}  # Some may have left.
+    lateness = LatenessReplay(everyone - joining, replica_timeout_ms)
     finals = set(final_deliveries(events))
     logged: list[TimelineRow] = []
     for _, phase in sorted(phases.items()):
@@ -73,8 +80,8 @@ def timeline_rows(
     rows: list[TimelineEntry] = [*sorted(logged, key=lambda row: positions[event_key(row.anchor)])]
     for row in reversed(timed):  # Among rows with the same time, the last one inserted comes first.
         insort_left(rows, row, key=attrgetter("at_ms"))
-    for outage in reversed(client_failures(runs, now_ms)):
-        rows.insert(_client_position(rows, outage, actions), _client_row(outage))
+    for outage in reversed(list(client_rows(runs, now_ms))):
+        rows.insert(_client_position(rows, outage, actions), outage)
     return rows
 
 
@@ -96,22 +103,36 @@ def _attempt_rows(events: Sequence[NodeEvent], now_ms: int) -> Iterator[Timeline
         yield row._replace(failed=failures.count, is_ongoing=is_ongoing)
 
 
-def _client_row(outage: Incident) -> ClientRow:
-    span, is_ongoing = outage.span, outage.is_ongoing
-    summary = f"{pluralize(outage.failed, 'request')} from {outage.clients} failed"
-    text = f"{summary} within {span.length}{', ongoing' * is_ongoing}"
-    outcomes = ", ".join(f"{count:,} {kind}" for kind, count in outage.load.failures.items())
-    sources = tuple(sorted({run.source for run in outage.runs}))
-    return ClientRow(
-        span.began_ms, text, outcomes, span.ended_ms, sources, outage.failed, is_ongoing
-    )
+def client_rows(runs: Iterable[ClientRun], now_ms: int) -> Iterator[ClientRow]:
+    """Yield a row for each period of failed requests, with the stall that led to its timeouts."""
+    disrupted = [(run, sample) for run in runs for sample in run.samples if sample.is_disrupted]
+    for span, group in group_periods(disrupted, lambda pair: _affected_span(pair[1])):
+        total = LoadSample.total(span, [sample for _, sample in group])
+        if not total.failed:
+            continue
+        affected = {id(run): run for run, _ in group}.values()
+        is_over = all(run.has_ended or run.is_in_setup for run in affected)
+        is_ongoing = span.is_open(now_ms) and not is_over
+        summary = f"{pluralize(total.failed, 'request')} from {name_clients(affected)} failed"
+        text = f"{summary} within {span.length}{', ongoing' * is_ongoing}"
+        outcomes = ", ".join(f"{count:,} {kind}" for kind, count in total.failures.items())
+        sources = tuple(sorted({run.source for run in affected}))
+        yield ClientRow(
+            span.began_ms, text, outcomes, span.ended_ms, sources, total.failed, is_ongoing
+        )
+
+
+def _affected_span(sample: LoadSample) -> Span:
+    """Return the sample's interval, from the start of a stall that began in the previous one."""
+    waited_ms = sample.oldest_waiting_ms - sample.duration_ms if sample.is_stalled else 0
+    return Span(sample.began_ms - min(max(0, waited_ms), STALL_MS), sample.at_ms)
 
 
 def _client_position(
-    rows: Sequence[TimelineEntry], outage: Incident, actions: Sequence[Action]
+    rows: Sequence[TimelineEntry], outage: ClientRow, actions: Sequence[Action]
 ) -> int:
     """Place an outage after any action in its first second, since clients report only seconds."""
-    began_ms = outage.span.began_ms
+    began_ms = outage.at_ms
     times_ms = (action.at_ms for action in actions if action.at_ms < began_ms + ROW_INTERVAL_MS)
     at_ms = max([began_ms, *times_ms])
     return bisect_right(rows, at_ms, key=attrgetter("at_ms"))

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import msgspec
 
 from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
-from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.diagrams.space_time import format_local_time, spans_days
 from kvctl.analysis.event_format import format_fields, is_clean_background_exchange
 from kvctl.analysis.happened_before import SHIVIZ_PATTERN, event_key, shiviz_log
 from kvctl.analysis.keys.key_log import mentions_key
@@ -91,12 +91,14 @@ def events(
         nodes = [name for name in files.by_name if name != OPERATOR]
         _print_diagram(run, [event for _, _, event in entries], nodes)
         return
+    now_ms, with_date = int(time.time() * 1000), False
     for _, _, event in entries:
+        with_date = with_date or spans_days(event.at_ms, now_ms)
         run.out.record(event.to_document)
         if run.out.is_json:
             run.out.json_line(event.to_document())
         else:
-            run.out.wrapped_line(format_event(event))
+            run.out.wrapped_line(format_event(event, with_date=with_date))
     run.out.end_items()
 
 
@@ -119,10 +121,11 @@ def _print_diagram(run: Invocation, events: list[NodeEvent], nodes: list[str]) -
     run.out.note(f"use this log parsing expression in ShiViz: {SHIVIZ_PATTERN}")
 
 
-def format_event(event: NodeEvent) -> str:
+def format_event(event: NodeEvent, *, with_date: bool = False) -> str:
     """Format an event as a line such as `12:03:04.120  n1  hint_stored  target=n3 key=user:1`."""
     details = " ".join(f"{name}={_format_field(value)}" for name, value in event.details().items())
-    return f"{format_local_time(event.at_ms)}  {event.node}  {event.kind}  {details}".rstrip()
+    when = format_local_time(event.at_ms, with_date=with_date)
+    return f"{when}  {event.node}  {event.kind}  {details}".rstrip()
 
 
 def _format_field(value: Any) -> str:

@@ -1,9 +1,10 @@
-"""`kvctl timeline`: print the rows of the dashboard's timeline from the cluster's logs."""
+"""`kvctl timeline`: summarize the incidents, or list the rows, from the cluster's logs."""
 
 from __future__ import annotations
 
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from typing import Annotated
 
@@ -14,8 +15,14 @@ from kvctl.analysis.diagrams.space_time import (
     TimelineEntry,
     format_local_time,
     format_row_time,
+    spans_days,
 )
 from kvctl.analysis.happened_before import sort_causally
+from kvctl.analysis.timeline.causes import Cause
+from kvctl.analysis.timeline.incident_cost import failed_attempts
+from kvctl.analysis.timeline.incident_recovery import Leftovers, hints_delivered
+from kvctl.analysis.timeline.incident_summary import Summary, describe_cause, summarize
+from kvctl.analysis.timeline.incidents import find_incidents
 from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Seconds
@@ -27,7 +34,14 @@ from kvctl.engine.operator_events import OPERATOR
 from kvctl.processes.client_load import may_have_lost_rows, parse_rows
 from kvctl.processes.log_tail import read_lines
 from kvctl.processes.logs import peek_kind
-from kvctl.schemas.timeline import TimelineDocument, TimelineRowDocument
+from kvctl.schemas.timeline import (
+    CauseDocument,
+    CostDocument,
+    IncidentDocument,
+    TimelineDocument,
+    TimelineRowDocument,
+)
+from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import Table
 from kvctl.text.node_names import natural_order, summarize_list
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
@@ -40,46 +54,81 @@ def timeline(
     run: Invocation,
     *,
     since: Annotated[
-        Seconds | None, "Maximum age of the rows to show, such as 5m.", Capability.LOGS
+        Seconds | None, "Length of the recent period to show, such as 5m.", Capability.LOGS
     ] = None,
-    all_: Annotated[bool, "--all", "Include minor rows, such as routine anti-entropy."] = False,
+    rows: Annotated[bool, "List what happened row by row, instead of summarizing it."] = False,
+    all_: Annotated[
+        bool, "--all", "List the rows, including minor ones such as routine anti-entropy."
+    ] = False,
 ) -> None:
     """Summarize incidents: their cause, detection, cost and recovery.
 
-    The rows are those of the dashboard's timeline page. They come from the cluster's log files, so
-    the command also works after `kvctl down`. Failed requests are counted by `kvctl bench` and the
-    dashboard's background traffic. Failed attempts are counted by the nodes for all clients, and
-    include retries. A row that began before --since and reaches into it is printed in full.
+    An incident begins with a fault, a crash, an action on a node, a membership change or failed
+    requests, and ends after ten quiet seconds. Its cost is what `kvctl bench` and the dashboard's
+    background traffic measured. The command reads the cluster's log files, so it also works after
+    `kvctl down`. Anything that reaches into the period of --since is printed in full. `-o json` has
+    both the incidents and the rows, and `-o jsonl` has a line for each row.
 
     Examples:
-      kvctl timeline                         everything that the logs still hold
-      kvctl timeline --since 5m              the last five minutes
-      kvctl timeline -o jsonl | jq .text     machine-readable output
+      kvctl timeline                            every incident in the logs
+      kvctl timeline --since 5m --rows          each step of the last 5 minutes
+      kvctl timeline -o json | jq .incidents    machine-readable output
     """
     now_ms = time.time_ns() // 1_000_000
     since_ms = 0 if since is None else now_ms - since * 1000
     retained_ms: dict[str, int] = {}
     events = sort_causally(_read_events(run, retained_ms))
-    config = run.engine.config
-    rows = timeline_rows(
+    runs, config = _read_runs(run, retained_ms), run.engine.config
+    entries = timeline_rows(
         events,
-        _read_runs(run, retained_ms),
+        runs,
         members=config.names,
         now_ms=now_ms,
         replica_timeout_ms=config.timing.replica_timeout_ms,
     )
-    rows = [row for row in rows if row.until_ms >= since_ms and (all_ or not row.is_minor)]
-    truncated = {name: at_ms for name, at_ms in retained_ms.items() if at_ms > since_ms}
-    document = TimelineDocument(tuple(map(_document, rows)), max(truncated.values(), default=None))
-    table = Table(("TIME", "EVENT"), [(format_row_time(row), row.text) for row in rows])
-    run.out.result(document, table, document.rows)
+    incidents = [item for item in find_incidents(events, runs, now_ms) if item.reaches(since_ms)]
+    leftovers = Leftovers(events)
+    summaries = [summarize(incident, entries, leftovers) for incident in incidents]
+    entries = [row for row in entries if row.until_ms >= since_ms and (all_ or not row.is_minor)]
+    is_listing = rows or all_
+    shown_ms = min([since_ms, *(item.span.began_ms for item in incidents if not is_listing)])
+    truncated = {name: at_ms for name, at_ms in retained_ms.items() if at_ms > shown_ms}
+    document = TimelineDocument(
+        rows=tuple(map(_row_document, entries)),
+        incidents=tuple(map(_incident_document, summaries)),
+        incomplete_before=max(truncated.values(), default=None),
+    )
+    if is_listing or run.out.is_json:
+        _print_rows(run, document, entries, now_ms)
+    else:
+        run.out.record(lambda: document)
+        _print_summaries(run, summaries)
+    if (at_ms := document.incomplete_before) is not None:
+        when = format_local_time(at_ms, with_date=spans_days(at_ms, now_ms))
+        run.out.warn(
+            f"the timeline may be incomplete before {when}: older records of "
+            f"{summarize_list(truncated)} have been rotated out or erased"
+        )
+
+
+def _print_rows(
+    run: Invocation, document: TimelineDocument, rows: Sequence[TimelineEntry], now_ms: int
+) -> None:
+    with_date = spans_days(now_ms, *(row.at_ms for row in rows))
+    cells = [(format_row_time(row, with_date=with_date), row.text) for row in rows]
+    run.out.result(document, Table(("TIME", "EVENT"), cells), document.rows)
     if not rows:
         run.out.note_if_table("no events in this period")
-    if document.incomplete_before is not None:
-        run.out.warn(
-            f"the timeline may be incomplete before {format_local_time(document.incomplete_before)}"
-            f": older records of {summarize_list(truncated)} have been rotated out or erased"
-        )
+
+
+def _print_summaries(run: Invocation, summaries: Sequence[Summary]) -> None:
+    for index, summary in enumerate(summaries):
+        if index:
+            run.out.line("")
+        for line in summary.lines(terminal_width(sys.stdout)):
+            run.out.line(line)
+    if not summaries:
+        run.out.note_if_table("no incidents in this period; pass --rows to list its events")
 
 
 def _read_events(run: Invocation, retained_ms: dict[str, int]) -> Iterator[NodeEvent]:
@@ -110,7 +159,7 @@ def _read_runs(run: Invocation, retained_ms: dict[str, int]) -> list[ClientRun]:
     return read_runs(rows)
 
 
-def _document(row: TimelineEntry) -> TimelineRowDocument:
+def _row_document(row: TimelineEntry) -> TimelineRowDocument:
     if isinstance(row, ClientRow):
         kind, sources = "client_requests_failed", row.sources
     else:
@@ -118,4 +167,36 @@ def _document(row: TimelineEntry) -> TimelineRowDocument:
         sources = tuple(sorted({event.node for event in row.events}, key=natural_order))
     return TimelineRowDocument(
         row.at_ms, row.until_ms, row.text, kind, sources, row.failed, row.is_ongoing, row.is_minor
+    )
+
+
+def _incident_document(summary: Summary) -> IncidentDocument:
+    incident, cost = summary.incident, summary.cost
+    return IncidentDocument(
+        at=incident.span.began_ms,
+        until=incident.span.ended_ms,
+        ongoing=not incident.is_over,
+        causes=tuple(map(_cause_document, incident.causes)),
+        detected_at=min((finding.at_ms for finding in summary.findings), default=None),
+        cost=None
+        if cost is None
+        else CostDocument(
+            cost.requests, cost.failed, cost.usual_p99_ms, cost.peak_p99_ms, cost.unmeasured_ms
+        ),
+        failed_attempts=failed_attempts(incident),
+        hints_delivered=hints_delivered(incident),
+        in_force=tuple(summary.in_force()),
+        lines=tuple(summary.lines()),
+    )
+
+
+def _cause_document(cause: Cause) -> CauseDocument:
+    ended_ms = max((ending.at_ms for ending in cause.endings), default=cause.at_ms)
+    return CauseDocument(
+        at=cause.at_ms,
+        until=None if cause.is_in_force() else ended_ms,
+        kind=cause.action.events[0].kind,
+        text=describe_cause(cause),
+        fault=cause.action.fault.id if cause.action.fault else None,
+        nodes=cause.nodes,
     )

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated
 
-from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
+from kvctl.analysis.diagrams.space_time import format_local_time, spans_days, timeline_text
 from kvctl.analysis.event_format import format_fields
 from kvctl.analysis.keys.copy_table import concurrent_dots, describe_comparison, describe_rebuild
 from kvctl.analysis.keys.key_history import WriteEffect, match_dots, trace_history
@@ -102,9 +103,12 @@ def _write_document(entry: WriteEffect) -> WriteDocument:
 
 
 def _print_history(run: Invocation, key: bytes, log: KeyLog, history: list[WriteEffect]) -> None:
-    for at_ms, text in log.entries():
-        _print_entry(run, format_local_time(at_ms), text.split("\n"))
-    _print_entry(run, "now", _describe_current_state(run, key, history))
+    entries, now_ms = log.entries(), int(time.time() * 1000)
+    with_date = spans_days(now_ms, *(at_ms for at_ms, _ in entries))
+    for at_ms, text in entries:
+        _print_entry(run, format_local_time(at_ms, with_date=with_date), text.split("\n"))
+    now = "now".ljust(len(format_local_time(now_ms, with_date=with_date)))
+    _print_entry(run, now, _describe_current_state(run, key, history))
     if history and history[-1].write.how not in ("paxos", "update"):
         last = format_dot(history[-1].write.dot)
         run.out.note_if_table(f"{describe_dot(last)}; see `kvctl help vector clock`")
@@ -113,7 +117,7 @@ def _print_history(run: Invocation, key: bytes, log: KeyLog, history: list[Write
 def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
     """Print one fact per line, with the time in front of the first."""
     for index, fact in enumerate(facts):
-        run.out.wrapped_line(f"{'' if index else when:<12}  {fact}")
+        run.out.wrapped_line(f"{'' if index else when:<{len(when)}}  {fact}")
 
 
 def _describe_current_state(

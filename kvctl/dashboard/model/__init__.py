@@ -4,9 +4,9 @@
 * `explanations`: the sentences in the help that explain the current state.
 * `fault_summary`: the sides of a partition, and the nodes behind faulty links.
 * `hint_queues`: the depth of each hint queue, and why it is or is not draining.
+* `load_alarm`: what is wrong with the requests right now.
 * `incident_marks`: the faults and recoveries on a chart's time axis.
 * `key_facts`: a key's place on the ring, and what the view has observed of the key.
-* `load_incidents`: the recent incidents that the load page describes.
 * `log_repeats`: runs of log entries that differ only in their numbers.
 * `narration_screens`: the screens of a narrated step that is too long for one.
 * `outages`: why a node does not respond, and how to bring it back.

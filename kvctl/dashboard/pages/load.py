@@ -8,7 +8,7 @@ from textual.app import ComposeResult
 from textual.widget import Widget
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.timeline.incidents import name_clients
+from kvctl.analysis.timeline.incident_cost import name_clients
 from kvctl.dashboard.model.throughput_history import (
     Histories,
     LoadBucket,

@@ -1,8 +1,10 @@
-"""The timeline page, which shows all nodes' events as a space-time diagram."""
+"""The timeline page, which summarizes an incident above a space-time diagram of all events."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
+from operator import itemgetter
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -17,6 +19,7 @@ from kvctl.analysis.diagrams.space_time import (
     format_local_time,
     format_row_time,
     rows_text,
+    spans_days,
     timeline_svg,
 )
 from kvctl.analysis.event_format import (
@@ -37,10 +40,11 @@ from kvctl.analysis.happened_before import (
     sort_causally,
 )
 from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
-from kvctl.analysis.timeline.incidents import client_failures
+from kvctl.analysis.timeline.incident_recovery import Leftovers
+from kvctl.analysis.timeline.incident_summary import summarize
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
 from kvctl.analysis.timeline.reaction_rows import plain_row
-from kvctl.analysis.timeline.timeline_rows import timeline_rows
+from kvctl.analysis.timeline.timeline_rows import client_rows, timeline_rows
 from kvctl.dashboard.actions.context_menu import Menu, node_menu_items
 from kvctl.dashboard.export import write_new_file
 from kvctl.dashboard.pages.base import Page, panel
@@ -103,6 +107,7 @@ class TimelinePage(Page):
         ),
     )
     DEFAULT_CSS = """
+    TimelinePage #incident { display: none; height: auto; max-height: 50%; }
     TimelinePage #events { height: 1fr; }
     TimelinePage #event { height: 4; }
     """
@@ -125,8 +130,12 @@ class TimelinePage(Page):
         """The inputs from which the current rows were built."""
         self._causal_index = CausalIndex(())
         self._shown_title = Text()
+        self._all_rows: list[TimelineEntry] = []
+        """The folded rows, whatever the filter."""
+        self._leftovers = Leftovers(())
 
     def compose(self) -> ComposeResult:
+        yield panel("incident", WrappedText(id="incident"))
         yield panel("events", TailTable(id="events"))
         yield WrappedText(id="event")
 
@@ -181,16 +190,35 @@ class TimelinePage(Page):
         self._last_context = context
         width = self.table.size.width
         view = context.view
-        outages = [item.load for item in client_failures(view.client_runs.values(), view.at_ms)]
+        outages = list(client_rows(view.client_runs.values(), view.at_ms))
         inputs = (view.events, outages, context.filter, width, self._is_folded)
         if inputs != self._row_inputs or any(row.is_ongoing for row in self._entries.values()):
             self._row_inputs = inputs
             self._show_events(context)
         if (title := self._title(context)) != self._shown_title:  # Setting it redraws the table.
             self.table.border_title = self._shown_title = title
+        self._show_incident(context)
         details = self.query_one("#event", WrappedText)
         details.display = self._shows_details
         details.show(*self._detail_lines(), layout=False)
+
+    def _show_incident(self, context: RenderContext) -> None:
+        """Summarize the incident of the selected row, or else the last one before that row."""
+        pane, incidents = self.query_one("#incident", WrappedText), context.incidents
+        pane.display = bool(incidents)
+        if not incidents:
+            return
+        entry = self._entries.get(self.table.cursor_key)
+        at_ms = math.inf if entry is None or self.table.follows else entry.until_ms
+        starts = [(span.began_ms, item) for item in incidents for span in item.periods]
+        earlier = [start for start in starts if start[0] <= at_ms] or starts[:1]
+        _, incident = max(earlier, key=itemgetter(0))
+        title = f"incident {incidents.index(incident) + 1} of {len(incidents)}"
+        if title != pane.border_title:
+            pane.border_title = title
+        summary = summarize(incident, self._all_rows, self._leftovers)
+        heading, *facts = summary.lines(pane.size.width)
+        pane.show(Text(heading, "bold"), *facts)
 
     @property
     def _shows_details(self) -> bool:
@@ -211,14 +239,15 @@ class TimelinePage(Page):
         events = sort_causally(view.events)
         self._columns = column_nodes(view.nodes, events)
         self._causal_index = CausalIndex(events)
+        self._leftovers = Leftovers(events)
+        self._all_rows = entries = timeline_rows(
+            events,
+            view.client_runs.values(),
+            members=view.nodes,
+            now_ms=view.at_ms,
+            replica_timeout_ms=view.replica_timeout_ms,
+        )
         if self._is_folded:
-            entries = timeline_rows(
-                events,
-                view.client_runs.values(),
-                members=view.nodes,
-                now_ms=view.at_ms,
-                replica_timeout_ms=view.replica_timeout_ms,
-            )
             minor = (entry for entry in entries if entry.is_minor)
             self._hidden = len(list(_filter_entries(context, minor)))
             entries = [entry for entry in entries if not entry.is_minor]
@@ -232,13 +261,14 @@ class TimelinePage(Page):
                 key += "+"
             self._entries[key] = entry
         width = _column_width(self._columns, table.size.width)
-        columns = _columns(self._columns, width)
+        with_date = spans_days(*(entry.at_ms for entry in entries))
+        columns = _columns(self._columns, width, with_date=with_date)
         cached = self._rows if columns == table.columns else {}
         self._rows = {}
         for key, entry in self._entries.items():
             version = key, len(_events_of(entry)), entry.text
             self._rows[version] = cached.get(version) or _row(
-                context, key, entry, self._columns, width
+                context, key, entry, self._columns, width, with_date=with_date
             )
         rows = tuple(self._rows.values())
         table.show(columns, rows, context.empty_message("no events yet"))
@@ -345,13 +375,14 @@ def _column_width(nodes: tuple[str, ...], width: int) -> int:
     return min(widest + 1, room // max(1, len(nodes)))
 
 
-def _columns(nodes: tuple[str, ...], column_width: int) -> tuple[Column, ...]:
+def _columns(nodes: tuple[str, ...], column_width: int, *, with_date: bool) -> tuple[Column, ...]:
     if column_width:
         header = diagram_header(column_headings(nodes, max(1, column_width - 1)), column_width)
         diagram = Column(header, max(4, column_width * len(nodes)))
     else:
         diagram = Column("NODE", max(map(len, ("NODE", *nodes))))
-    return (Column("TIME", TIME_WIDTH), diagram, Column("EVENT", 10, max_width=FILL_WIDTH))
+    time_width = len(format_local_time(0, with_date=with_date))
+    return (Column("TIME", time_width), diagram, Column("EVENT", 10, max_width=FILL_WIDTH))
 
 
 def _group_style(group: Sequence[NodeEvent]) -> str:
@@ -378,6 +409,8 @@ def _row(
     entry: TimelineEntry,
     nodes: tuple[str, ...],
     column_width: int,
+    *,
+    with_date: bool,
 ) -> Row:
     reporter, style = "", f"bold {BAD}"
     if isinstance(entry, TimelineRow):
@@ -394,7 +427,7 @@ def _row(
     return Row(
         key,
         (
-            Cell(format_row_time(entry), DIM),
+            Cell(format_row_time(entry, with_date=with_date), DIM),
             Cell(diagram_row(entry, nodes, column_width), parts=tuple(parts))
             if column_width
             else Cell(reporter, link_color),

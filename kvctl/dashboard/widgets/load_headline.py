@@ -1,11 +1,12 @@
-"""The lines above the load chart, which say what the recent incidents cost.
+"""The lines above the load chart: any current alarm, and what the recent incidents cost.
 
-    FAILING  321 attempts failed at the nodes in the last 12s; none succeeds now
-    3 requests from bench failed within 2s from 12:00:10
-    2 more incidents since 11:58:02: 35 requests and 90 attempts failed
+    FAILING  since 12:00:31: 321 of 900 requests from bench failed; p99 was at most 9ms
+      963 attempts got an error from n1 (no quorum); clients can retry
+    12:00:10 for 2s: none of 300 requests from bench failed; p99 was at most 8ms
+    2 more incidents since 11:58:02: 35 requests failed
 
-Each line is about one incident, and names its source and its period. The lines follow the order of
-`load_incidents`, and the last one counts the incidents for which there is no room.
+The sentences are those of an incident's summary. The latest incident comes first, and the last line
+counts those for which there is no room.
 """
 
 from __future__ import annotations
@@ -14,111 +15,56 @@ from collections.abc import Iterator, Sequence
 
 from rich.text import Text
 
-from kvctl.analysis.timeline.failure_periods import Span
-from kvctl.analysis.timeline.incidents import Incident, IncidentKind, is_measured, name_clients
-from kvctl.dashboard.model.throughput_history import Window, runs_in, samples_in
+from kvctl.analysis.timeline.incident_cost import (
+    client_cost,
+    describe_attempts,
+    describe_cost,
+    name_clients,
+)
+from kvctl.analysis.timeline.incidents import Incident
+from kvctl.dashboard.model.load_alarm import load_alarm
+from kvctl.dashboard.model.throughput_history import runs_in, samples_in, total_load
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN
-from kvctl.dashboard.widgets.node_rows import format_latency
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN
 from kvctl.dashboard.widgets.time_axis import format_time_of_day
 from kvctl.text.plural import pluralize
 
 LINES_MAX = 4
-LATEST_POLL_MS = 1500
-_SENTENCES = {
-    IncidentKind.CLIENT_FAILURE: (
-        "{requests} from {clients} failed within",
-        "{requests} from {clients} failed in the last",
-    ),
-    IncidentKind.FAILED_ATTEMPTS: (
-        "{attempts} failed at the nodes within",
-        "{attempts} failed at the nodes in the last",
-    ),
-    IncidentKind.BLACKOUT: ("no node responded for", "no node has responded for"),
-    IncidentKind.LINK_CUT: ("a client link was cut for", "a client link has been cut for"),
-    IncidentKind.CLIENT_SLOWDOWN: (
-        "requests from {clients} were slow for",
-        "requests from {clients} have been slow for",
-    ),
-    IncidentKind.NODE_SLOWDOWN: ("a node was slow for", "a node has been slow for"),
-}
-"""The words before the duration of a past incident, and of an ongoing one."""
 
 
 def load_headlines(context: RenderContext, lines_max: int = LINES_MAX) -> list[Text]:
-    """Describe the recent incidents in at least one line, and at most `lines_max`."""
-    incidents, notes = context.load_incidents, list(_unreported(context))
-    if not incidents:
-        return notes[:lines_max] or [_no_failures(context)]
-    room = max(2, min(lines_max, LINES_MAX) - len(notes))
-    listed = incidents if len(incidents) <= room else incidents[: room - 1]
-    lines = [(_ongoing if item.is_ongoing else _past)(context, item) for item in listed]
+    """Describe the alarm and the recent incidents in at least one line, and at most `lines_max`."""
+    incidents = sorted(context.load_incidents, key=lambda incident: -incident.span.ended_ms)
+    alarm, notes = load_alarm(context.view, context.load_window.end_ms), list(_unreported(context))
+    is_merged = bool(alarm and not alarm.text and incidents)
+    room = min(lines_max, LINES_MAX) - len(notes) - bool(alarm and not is_merged)
+    listed = incidents if len(incidents) <= room else incidents[: max(1, room - 1)]
+    lines = list(map(_cost_line, listed))
     if others := incidents[len(listed) :]:
         lines.append(_count_others(others))
-    lines += notes
-    if any(run.samples for run in context.charted_runs) and not _has_failed(context):
-        lines.append(_no_failures(context))
-    return lines[:lines_max]
+    if 0 < len(lines) < room and (attempts := describe_attempts(incidents[0])):
+        lines.insert(1, Text(f"  {attempts}", DIM))
+    if alarm:
+        color = BAD if alarm.is_severe else WARN
+        text = lines.pop(0) if is_merged else Text(alarm.text, f"bold {color}")
+        lines.insert(0, Text.assemble((f" {alarm.badge} ", f"bold reverse {color}"), " ", text))
+    return [*lines, *notes][:lines_max] or [_no_failures(context)]
 
 
-def _ongoing(context: RenderContext, incident: Incident) -> Text:
-    now_ms = max(context.load_window.end_ms, incident.span.ended_ms)
-    length, kind = Span(incident.span.began_ms, now_ms).length, incident.kind
-    text = f"{_summary(incident)} {length}{_remark(context, incident)}"
-    badge, color = "SLOW", WARN
-    if kind is IncidentKind.CLIENT_FAILURE:
-        badge, color = "FAILING", BAD
-    elif kind is IncidentKind.FAILED_ATTEMPTS:
-        badge = "ONGOING"
-        if _is_nothing_served(context) and not incident.is_backlog:
-            badge, color, text = "FAILING", BAD, f"{text}; none succeeds now"
-    elif kind is IncidentKind.BLACKOUT:
-        badge, color = "DOWN", BAD
-    elif kind is IncidentKind.LINK_CUT:
-        badge = "CUT"
-    elif incident.peak_p99_ms is None:
-        badge, color, text = "STALLED", BAD, f"{incident.clients} has had no response for {length}"
-    return Text.assemble((f" {badge} ", f"bold reverse {color}"), " ", (text, f"bold {color}"))
-
-
-def _past(context: RenderContext, incident: Incident) -> Text:
-    is_outage = incident.kind in (IncidentKind.CLIENT_FAILURE, IncidentKind.BLACKOUT)
-    text = f"{_summary(incident)} {incident.span.length}"
-    began = f" from {format_time_of_day(incident.span.began_ms)}{_remark(context, incident)}"
-    return Text.assemble((text, f"bold {BAD if is_outage else WARN}"), began)
-
-
-def _summary(incident: Incident) -> str:
-    requests, attempts = (_count_failed(noun, [incident]) for noun in ("request", "attempt"))
-    sentence = _SENTENCES[incident.kind][incident.is_ongoing]
-    return sentence.format(requests=requests, attempts=attempts, clients=incident.clients)
-
-
-def _remark(context: RenderContext, incident: Incident) -> str:
-    if incident.kind in (IncidentKind.CLIENT_FAILURE, IncidentKind.FAILED_ATTEMPTS):
-        return ", after a node's stall" if incident.is_backlog else ""
-    if incident.peak_p99_ms:
-        bound = "" if incident.runs else "over "
-        return f"; peak p99 {bound}{format_latency(incident.peak_p99_ms)}"
-    return "" if is_measured(context.view, incident.span) else "; cost to clients unknown"
+def _cost_line(incident: Incident) -> Text:
+    began, cost = format_time_of_day(incident.span.began_ms), client_cost(incident)
+    period = f"{began} for {incident.span.length}" if incident.is_over else f"since {began}"
+    if cost is None:
+        return Text(f"{period}: cost {describe_cost(cost)}")
+    style = f"bold {BAD}" if cost.failed else f"bold {WARN}" if cost.slow_ms else PLAIN
+    return Text.assemble(f"{period}: ", (describe_cost(cost), style))
 
 
 def _count_others(incidents: Sequence[Incident]) -> Text:
     since = format_time_of_day(min(incident.span.began_ms for incident in incidents))
-    text = pluralize(len(incidents), "more incident")
-    if ongoing := sum(incident.is_ongoing for incident in incidents):
-        text += f" ({ongoing} ongoing)"
-    requests = [item for item in incidents if item.kind is IncidentKind.CLIENT_FAILURE]
-    attempts = [item for item in incidents if item.kind is IncidentKind.FAILED_ATTEMPTS]
-    totals = [_count_failed("request", requests)] if requests else []
-    totals += [_count_failed("attempt", attempts)] if attempts else []
-    cost = f": {' and '.join(totals)} failed" if totals else ""
-    return Text(f"{text} since {since}{cost}", WARN)
-
-
-def _count_failed(noun: str, incidents: Sequence[Incident]) -> str:
-    mark = "~" if any(incident.load.is_estimate for incident in incidents) else ""
-    return mark + pluralize(sum(incident.failed for incident in incidents), noun)
+    failed = sum(sample.failed for incident in incidents for _, sample in incident.samples)
+    cost = f": {pluralize(failed, 'request')} failed" if failed else ""
+    return Text(f"{pluralize(len(incidents), 'more incident')} since {since}{cost}", WARN)
 
 
 def _unreported(context: RenderContext) -> Iterator[Text]:
@@ -138,17 +84,6 @@ def _unreported(context: RenderContext) -> Iterator[Text]:
         yield Text(text, WARN)
 
 
-def _has_failed(context: RenderContext) -> bool:
-    return any(item.kind is IncidentKind.CLIENT_FAILURE for item in context.load_incidents)
-
-
-def _is_nothing_served(context: RenderContext) -> bool:
-    """Return whether the latest polls found failures and no success, which rules out retries."""
-    histories = [node.load for node in context.view.nodes.values()]
-    latest = list(samples_in(histories, Window(context.load_window.end_ms, LATEST_POLL_MS)))
-    return any(sample.failed for sample in latest) and not any(item.counts.ok for item in latest)
-
-
 def _no_failures(context: RenderContext) -> Text:
     window = context.load_window
     if measured := [run for run in context.charted_runs if run.samples]:
@@ -160,6 +95,9 @@ def _no_failures(context: RenderContext) -> Text:
     histories = [node.load for node in context.view.nodes.values()]
     busy = [sample for sample in samples_in(histories, window) if not sample.is_idle]
     since = format_time_of_day(context.counted_since_ms or window.start_ms)
+    if (total := total_load(histories, window)).failed:  # No event reports these.
+        attempts = "~" * total.is_estimate + pluralize(total.failed, "attempt")
+        return Text(f"{attempts} got an error since {since}; clients can retry", WARN)
     if any(sample.is_estimate for sample in busy):
         return Text(f"no failed attempts in the nodes' sample since {since}", DIM)
     absent = "failed attempts" if busy else "requests"

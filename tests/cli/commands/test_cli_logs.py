@@ -6,6 +6,7 @@ import gc
 import time
 import warnings
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -86,7 +87,7 @@ def test_logs_and_events_use_the_same_time_zone(
         first, second = kvctl("logs").text.splitlines()
         assert first == "n1  2026-01-01T05:30:01.250+05:30 started"
         assert second == "n1    and more"
-        assert kvctl("events").text.startswith("05:30:01.250  n1  node_started")
+        assert kvctl("events").text.startswith("2026-01-01 05:30:01.250  n1  node_started")
         assert kvctl("logs", "-o", "json").lines[0]["at"] == "2026-01-01T00:00:01.250Z"
     time.tzset()
 
@@ -253,3 +254,19 @@ def test_tail_reads_a_truncated_file_from_the_start(tmp_path: Path) -> None:
     path.write_bytes(b"after\n")
     assert list(reader.new_lines()) == [b"after"]
     reader.close()
+
+
+@pytest.mark.parametrize(("days", "is_dated"), [(0, False), (2, True)])
+def test_events_that_span_days_have_dates(
+    nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch, days: int, is_dated: bool
+) -> None:
+    now_ms = 1_700_000_000_000
+    monkeypatch.setattr(
+        "kvctl.cli.commands.events.time", SimpleNamespace(time=lambda: now_ms / 1000)
+    )
+    times_ms = (now_ms - days * 86_400_000 - 1, now_ms)
+    log = b"".join(event_line(at_ms, "n1", "gain_started") for at_ms in times_ms)
+    (nodes / "n1" / "events.jsonl").write_bytes(log)
+    assert [line.startswith("2023-11-") for line in kvctl("events").text.splitlines()] == [
+        is_dated
+    ] * 2

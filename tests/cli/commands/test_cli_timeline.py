@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from types import SimpleNamespace
 
@@ -67,8 +68,57 @@ def test_an_incident_has_its_cause_detection_cost_and_recovery(
     ]
     assert (document.rows[6].at, document.rows[6].until) == (to_ms(10), to_ms(19))
     assert (document.incomplete_before, outcome.stderr) == (None, "")
-    plain = [line.split("\t")[1] for line in kvctl("timeline").text.splitlines()]
+    plain = [line.split("\t")[1] for line in kvctl("timeline", "--rows").text.splitlines()]
     assert plain == [row.text for row in document.rows]
+    [incident] = document.incidents
+    assert kvctl("timeline").text.splitlines() == list(incident.lines)
+    assert [(cause.kind, cause.nodes, cause.at, cause.until) for cause in incident.causes] == [
+        ("operator_killed", ("n2",), to_ms(1), to_ms(19)),
+        ("operator_killed", ("n3",), to_ms(10), to_ms(19)),
+    ]
+    assert (incident.at, incident.until, incident.detected_at) == (to_ms(1), to_ms(21), to_ms(1))
+    assert (incident.cost.requests, incident.cost.failed, incident.cost.unmeasured_ms) == (
+        90,
+        90,
+        11_000,
+    )
+    assert (incident.failed_attempts, incident.hints_delivered, incident.ongoing) == (
+        3000,
+        10,
+        False,
+    )
+
+
+def test_since_keeps_every_incident_that_overlaps_the_period_whole(
+    shop: ClusterDirectory, history: History, kvctl: Command
+) -> None:
+    write_logs(shop, history.events)
+    assert kvctl("timeline", "--since=39s").text == kvctl("timeline").text != ""
+    outcome = kvctl("timeline", "--since=38s", terminal=True)
+    assert outcome.text == "" and "no incidents" in outcome.stderr
+
+
+def test_since_keeps_an_incident_whose_cause_is_still_in_force(
+    shop: ClusterDirectory, kvctl: Command
+) -> None:
+    history = History()
+    history.inject(OPERATOR, 1, "f1", "link", "n1>n2", delay_ms=5)
+    write_logs(shop, history.events)
+    [incident] = kvctl("timeline", "--since=5s", "-o", "json").document["incidents"]
+    assert (incident["causes"][0]["fault"], incident["causes"][0]["until"]) == ("f1", None)
+    assert (incident["cost"], incident["detected_at"], len(incident["in_force"])) == (None, None, 1)
+
+
+@pytest.mark.parametrize(("days", "is_dated"), [(0, False), (2, True)])
+def test_rows_that_span_days_have_dates(
+    shop: ClusterDirectory, kvctl: Command, days: int, is_dated: bool
+) -> None:
+    history = History()
+    for second in (1 - days * 86_400, 2):
+        history.add("n1", second, "clock_corrected", by_ms=9)
+    write_logs(shop, history.events)
+    lines = kvctl("timeline", "--rows").text.splitlines()
+    assert [bool(re.match(r"\d{4}-\d\d-\d\d \d\d:", line)) for line in lines] == [is_dated] * 2
 
 
 def test_since_keeps_a_row_that_reaches_into_the_period_whole(

@@ -13,7 +13,7 @@ from functools import partial
 import pytest
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.timeline.incidents import client_failures
+from kvctl.analysis.timeline.timeline_rows import client_rows
 from kvctl.api import Cluster
 from kvctl.bench.progress import Snapshot
 from kvctl.dashboard.traffic.control import TrafficRun
@@ -45,9 +45,7 @@ def successes(view: ClusterView) -> int:
 
 
 def failures(view: ClusterView) -> int:
-    return sum(
-        incident.failed for incident in client_failures(view.client_runs.values(), view.at_ms)
-    )
+    return sum(incident.failed for incident in client_rows(view.client_runs.values(), view.at_ms))
 
 
 def have_ended(view: ClusterView) -> bool:

@@ -14,6 +14,7 @@ from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.glyphs import TIMES
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.sorted_table import TailTable
+from kvctl.engine.operator_events import OperatorAction
 from kvctl_node.protocol.events import NodeEvent
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
@@ -131,6 +132,22 @@ def test_export_has_the_rows_on_the_screen_and_raw_events_for_shiviz(
         assert len(event_rows(dashboard)) == 1
 
     run_dashboard(scenario, *all_up(), *two_kills().events)
+
+
+def test_the_timeline_summarizes_the_incident_of_the_selected_row() -> None:
+    history = two_kills()
+    history.act(OperatorAction.PAUSE, 60, "n1")
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("6")
+        assert "incident 2 of 2" in dashboard.text
+        assert "in force   n1 is paused" in dashboard.text
+        await dashboard.press("up")
+        assert "incident 1 of 2" in dashboard.text
+        assert "22s  killed n2, started after 18s" in dashboard.text
+        assert "detected   after 1ms: n1,n3 suspect n2" in dashboard.text
+
+    run_dashboard(scenario, *all_up(), *history.events)
 
 
 def test_exports_go_to_new_files_and_have_no_external_resources(

@@ -43,7 +43,7 @@ def test_a_small_screen_shows_an_outage_a_minute_later() -> None:
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("8")
-        for text in ("kill n2", "kill n3", "start n2,n3", "3,000 rejected", "within 10s"):
+        for text in ("kill n2", "kill n3", "start n2,n3", "3,000 rejected", "cost unknown"):
             assert text in dashboard.text
         chart = dashboard.app.page.query_one("#load-chart")
         assert (

@@ -1,4 +1,4 @@
-"""The invariants of the timeline and of the load page's headlines, over seeded game days.
+"""The invariants of the timeline's rows, over seeded game days.
 
 The checks read the sentences as a user would, and compare them with what happened in the run.
 """
@@ -15,10 +15,6 @@ from kvctl.analysis.diagrams.space_time import TimelineEntry, TimelineRow
 from kvctl.analysis.event_format import liveness_subject
 from kvctl.analysis.happened_before import event_key, sort_causally
 from kvctl.analysis.timeline.timeline_rows import timeline_rows
-from kvctl.dashboard.feeds.base import FeedKind
-from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.load_headline import load_headlines
-from kvctl.dashboard.widgets.time_axis import format_time_of_day
 from kvctl.health.lateness import Lateness
 from tests.simulation.timeline.game_day import GameDay
 
@@ -68,24 +64,6 @@ def check_counts(day: GameDay, second: int, lines: Sequence[tuple[str, int | Non
             assert is_shown, f"the failing {noun}s are not shown as ongoing"
         elif age_ms > 3000:
             assert not any(re.search(", ongoing|in the last", text) for text, _ in own)
-
-
-def check_headlines(day: GameDay, second: int) -> None:
-    context = RenderContext(day.view, day.wall_ms, FeedKind.LIVE)
-    times = {format_time_of_day(ms): ms for ms in range(day.wall_ms, day.wall_ms - 200_000, -1000)}
-    lines = []
-    for text in (line.plain for line in load_headlines(context, day.draw.randint(2, 4))):
-        assert re.search("bench|node|more incident", text), f"no source in: {text}"
-        if start := re.search(r"(?:from|since) (\d\d:\d\d:\d\d)", text):
-            began_ms = times[start[1]]
-        else:
-            length = re.search(rf"(?:in the last|for) {DURATION}", text)
-            assert length, f"no period in: {text}"
-            began_ms = day.wall_ms - round(to_ms(length[1]))
-        if text.startswith("no failed requests"):
-            assert all(at_ms <= began_ms for at_ms, _ in day.failed_requests), text
-        lines.append((text, began_ms))
-    check_counts(day, second, lines)
 
 
 def check_row(day: GameDay, row: TimelineRow) -> None:
@@ -167,7 +145,6 @@ def check_game_day(seed: int) -> bool:
             events, view.client_runs.values(), members=view.nodes, now_ms=view.at_ms
         )
         try:
-            check_headlines(day, second)
             check_rows(day, second, rows)
             has_compared |= check_lateness(day, rows)
         except AssertionError as error:

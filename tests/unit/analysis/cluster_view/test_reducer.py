@@ -165,28 +165,17 @@ def test_new_cluster_with_the_same_name_resets_the_view() -> None:
     )
 
 
-def test_only_the_latest_blackouts_and_state_changes_are_kept() -> None:
+def test_only_the_latest_state_changes_are_kept() -> None:
     view = view_after(cluster_observation(("n1",), n=1, r=1, w=1), node_response("n1", BEGAN_MS))
     outages = [Span(LATER_MS + 10 * i, LATER_MS + 10 * i + 5) for i in range(STATE_CHANGES_MAX + 3)]
     for began_ms, ended_ms in outages:
         view = reduce(reduce(view, no_response("n1", began_ms)), node_response("n1", ended_ms))
-    assert list(view.blackouts) == outages[-STATE_CHANGES_MAX:]
     times_ms = [at_ms for outage in outages for at_ms in outage]
     assert [change.at_ms for change in view.state_changes] == times_ms[-STATE_CHANGES_MAX:]
 
 
 def test_a_blackout_begins_only_when_every_node_has_been_polled() -> None:
     view = view_after(cluster_observation(), *(no_response(name, BEGAN_MS) for name in NAMES[1:]))
-    assert (view.is_blacked_out, view.blackouts) == (False, ())
+    assert not view.is_blacked_out
     view = reduce(view, no_response("n1", LATER_MS))
-    assert (view.is_blacked_out, view.blackouts) == (True, (Span(LATER_MS, LATER_MS),))
-
-
-def test_removing_the_last_responding_node_begins_a_blackout_at_the_next_poll() -> None:
-    view = view_after(
-        *all_up(BEGAN_MS),
-        *(no_response(name, BEGAN_MS + 1) for name in NAMES[:4]),
-        cluster_observation(NAMES[:4], at_ms=BEGAN_MS + 2),
-        no_response("n1", LATER_MS),
-    )
-    assert view.blackouts == (Span(LATER_MS, LATER_MS),)
+    assert view.is_blacked_out

@@ -1,206 +1,388 @@
-"""Tests for which samples and events make up an incident."""
+"""Tests of where incidents begin and end, and of what their summaries say."""
 
 from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.client_runs import RUNS_MAX, extend_runs
-from kvctl.analysis.cluster_view.snapshot import STALL_MS, LoadSample
-from kvctl.analysis.timeline.failure_periods import Span, merge_reports
-from kvctl.analysis.timeline.incidents import (
-    BLACKOUT_MS_MIN,
-    SLOW_FACTOR,
-    SLOW_MS_MIN,
-    VERY_SLOW_MS,
-    blackouts,
-    client_failures,
-    client_link_cuts,
-    client_slowdowns,
-    failed_attempts,
-    node_slowdowns,
-)
+from kvctl.analysis.cluster_view.client_runs import read_runs
+from kvctl.analysis.cluster_view.snapshot import ClientRun
+from kvctl.analysis.timeline.failure_periods import Span
+from kvctl.analysis.timeline.incident_cost import failed_attempts
+from kvctl.analysis.timeline.incident_recovery import Leftovers
+from kvctl.analysis.timeline.incident_summary import Summary, summarize
+from kvctl.analysis.timeline.incidents import find_incidents
+from kvctl.analysis.timeline.timeline_rows import timeline_rows
+from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from kvctl.processes.client_load import ClientLoad
-from kvctl_node.protocol.link_fault import LinkFault
-from kvctl_node.protocol.request_counts import RequestCounts
-from tests.unit.analysis.cluster_view.scripted_cluster import (
-    BEGAN_MS,
-    all_up,
-    node_response,
-    put_observation,
-    view_after,
-)
-from tests.unit.analysis.timeline.incidents import History, to_ms
-from tests.unit.dashboard.scripted_load import (
-    HEALTHY,
-    IDLE,
-    NAMES,
-    SERVING,
-    SETUP,
-    ScriptedLoad,
-    served,
-)
+from tests.unit.analysis.timeline.incidents import History, to_ms, two_kills
+
+KILL, START, STOP = OperatorAction.KILL, OperatorAction.START, OperatorAction.STOP
+UNMEASURED = "cost unknown: no client was measured"
+UNDETECTED = "detected no: no node suspected a peer or found one late"
+NO_REPAIRS = "recovery no hints delivered and no keys repaired during the incident"
 
 
-@pytest.mark.parametrize(("counts", "is_estimate"), [(IDLE, False), (SERVING, True)])
-def test_only_a_busy_estimate_makes_a_total_inexact(
-    counts: RequestCounts, is_estimate: bool
-) -> None:
-    samples = [LoadSample(0, 1000, SERVING), LoadSample(0, 1000, counts, is_estimate=True)]
-    assert LoadSample.total(Span(0, 1000), samples).is_estimate == is_estimate
-
-
-def test_a_stall_begins_at_its_threshold() -> None:
-    assert LoadSample(0, 1000, IDLE, oldest_waiting_ms=STALL_MS).is_stalled
-    assert not LoadSample(0, 1000, IDLE, oldest_waiting_ms=STALL_MS - 1).is_stalled
-
-
-def test_a_cleanup_excludes_only_its_own_samples() -> None:
-    load = ScriptedLoad().clients(a=HEALTHY).run(3, n1=SERVING)
-    view = load.clients(a=SETUP).run(2, n1=SERVING).context().view
-    kept = view.without_setup(view.nodes["n1"].load)
-    assert [sample.at_ms for sample in kept] == [to_ms(1), to_ms(2), to_ms(3)]
-
-
-def test_a_finished_preload_excludes_none_of_the_workload() -> None:
-    load = ScriptedLoad().clients(a=SETUP).run(2, n1=SERVING)
-    view = load.clients(a=HEALTHY).run(2, n1=SERVING).context().view
-    kept = view.without_setup(view.nodes["n1"].load)
-    assert [sample.at_ms for sample in kept] == [to_ms(3), to_ms(4)]
-
-
-def test_the_run_that_reported_longest_ago_is_forgotten_first() -> None:
-    runs = {}
-    for age in range(RUNS_MAX + 1):
-        runs = extend_runs(runs, ClientLoad(BEGAN_MS - age, 1000, f"run{age}", "bench"))
-    assert set(runs) == {f"run{age}" for age in range(RUNS_MAX)}
-
-
-def test_a_waiting_request_does_not_backdate_failures_while_others_succeed() -> None:
-    row = {**HEALTHY, "rejected": 1, "oldest_waiting_ms": 5000}
-    view = ScriptedLoad().run(9, n1=SERVING).clients(a=row).run(1, n1=SERVING).context().view
-    assert [
-        incident.span for incident in client_failures(view.client_runs.values(), view.at_ms)
-    ] == [Span(to_ms(9), to_ms(10))]
-
-
-@pytest.mark.parametrize(("first", "cuts"), [(0, 1), (3, 0)])
-def test_a_reset_cuts_a_client_link_only_if_it_hits_every_message(first: int, cuts: int) -> None:
-    fault = LinkFault(id="f1", kind="link", links=(("n1", "client"),), reset=True, first=first)
-    view = view_after(*all_up(), node_response("n1", to_ms(2), faults=[fault]))
-    assert len(client_link_cuts(view)) == cuts
-
-
-@pytest.mark.parametrize(("outcome", "failed"), [("ok", []), ("unavailable", [300])])
-def test_an_older_node_has_an_incident_only_if_attempts_failed(
-    outcome: str, failed: list[int]
-) -> None:
-    at_ms = BEGAN_MS + 2000
-    sampled = (replace(put_observation("k", at_ms), outcome=outcome),)
-    response = replace(node_response("n1", at_ms), operations=sampled, answered=300)
-    incidents = failed_attempts(view_after(*all_up(), response), at_ms)
-    assert [incident.failed for incident in incidents] == failed
-
-
-def test_a_logged_blackout_ends_when_the_operator_starts_a_node() -> None:
-    load = ScriptedLoad().run(1, n1=IDLE).event("n1", "member_alive", member="n2")
-    load.operator("killed", *NAMES).run(4).operator("wiped", "n1").run(5)
-    view = load.operator("started", "n1").reopened().run(5, n1=IDLE).context().view
-    assert [incident.span for incident in blackouts(view)] == [Span(to_ms(1), to_ms(10))]
-
-
-def test_a_crash_of_every_node_is_a_blackout_without_any_action() -> None:
-    view = ScriptedLoad().run(1, n1=IDLE).run(5).context().view
-    assert [incident.span.ended_ms for incident in blackouts(view)] == [to_ms(6)]
-
-
-def test_a_malformed_report_is_not_merged() -> None:
-    history = History()
-    history.add("n1", 1, "requests_failed", count=3)
-    history.fail("n1", 1, 2, rejected=5)
-    malformed, valid = history.events
-    assert merge_reports(malformed, valid) is None
-    assert merge_reports(valid, malformed) is None
-
-
-def test_a_stall_that_ends_in_failures_is_dated_from_when_it_began() -> None:
-    load = ScriptedLoad().run(9, n1=SERVING).clients(a={"oldest_waiting_ms": 1400}).run(1, n1=IDLE)
-    view = load.clients(a={"unknown": 1}).run(1, n1=IDLE).context().view
-    assert [
-        incident.span for incident in client_failures(view.client_runs.values(), view.at_ms)
-    ] == [Span(to_ms(9) - 400, to_ms(11))]
-
-
-@pytest.mark.parametrize(
-    ("usual_ms", "p99_ms", "seconds", "is_slow"),
-    [
-        (3, SLOW_MS_MIN, 3, True),
-        (3, SLOW_MS_MIN - 1, 3, False),
-        (3, SLOW_MS_MIN, 2, False),
-        (20, 20 * SLOW_FACTOR, 3, True),
-        (20, 20 * SLOW_FACTOR - 1, 3, False),
-        (100, VERY_SLOW_MS, 1, True),
-    ],
-)
-def test_a_slowdown_depends_on_the_usual_latency_and_on_how_long_it_lasts(
-    usual_ms: int, p99_ms: int, seconds: int, is_slow: bool
-) -> None:
-    load = ScriptedLoad().clients(a={**HEALTHY, "p99_ms": usual_ms}).run(3, n1=SERVING)
-    view = load.clients(a={**HEALTHY, "p99_ms": p99_ms}).run(seconds, n1=SERVING).context().view
-    expected = [Span(to_ms(3), to_ms(3 + seconds))] if is_slow else []
-    assert [incident.span for incident in client_slowdowns(view, BEGAN_MS, view.at_ms)] == expected
-    assert client_slowdowns(view, to_ms(3 + seconds), view.at_ms) == []
-
-
-@pytest.mark.parametrize(
-    ("took_ms", "seconds", "peaks_ms"), [(120, 2, []), (120, 3, [100]), (20_000, 1, [10_000])]
-)
-def test_a_nodes_slowdown_must_last_or_be_severe_and_peaks_at_its_buckets_lower_bound(
-    took_ms: int, seconds: int, peaks_ms: list[int]
-) -> None:
-    view = ScriptedLoad().run(3, n1=SERVING).run(seconds, n1=served(100, took_ms)).context().view
-    assert [
-        incident.peak_p99_ms for incident in node_slowdowns(view, BEGAN_MS, view.at_ms)
-    ] == peaks_ms
-
-
-def test_logged_and_estimated_failures_are_listed_in_time_order() -> None:
-    sampled = (replace(put_observation("k", to_ms(2)), outcome="unavailable"),)
-    response = replace(node_response("n1", to_ms(2)), operations=sampled, answered=300)
-    history = History()
-    history.fail("n2", 10, 11, rejected=5)
-    incidents = failed_attempts(view_after(*all_up(), response, *history.events), to_ms(20))
-    assert [incident.failed for incident in incidents] == [300, 5]
-
-
-@pytest.mark.parametrize(("seconds", "count"), [(1, 0), (BLACKOUT_MS_MIN // 1000, 1)])
-def test_a_brief_blackout_counts_only_while_it_lasts(seconds: int, count: int) -> None:
-    load = ScriptedLoad().run(1, n1=IDLE).run(seconds)
-    assert len(blackouts(load.context().view)) == 1
-    assert len(blackouts(load.run(1, n1=IDLE).context().view)) == count
-
-
-def test_a_logged_blackout_lasts_from_the_last_pause_until_a_node_reports_its_stall() -> None:
-    load = ScriptedLoad().run(1, n1=IDLE).operator("paused", *NAMES).run(4)
-    load.operator("killed", "n2").run(5).event("n1", "was_stalled", stalled_ms=9000)
-    view = load.reopened().run(5, n1=IDLE).context().view
-    assert [incident.span for incident in blackouts(view)] == [Span(to_ms(1), to_ms(10))]
-
-
-def test_a_logged_blackout_without_a_logged_end_is_over_if_a_node_responds() -> None:
-    load = ScriptedLoad().run(1, n1=IDLE).operator("killed", *NAMES).run(5, n1=IDLE)
-    assert blackouts(load.context().view) == []
-
-
-def test_a_slow_client_link_is_not_cut() -> None:
-    fault = LinkFault(id="f1", kind="link", links=(("n1", "client"),), delay_ms=100)
-    assert not client_link_cuts(
-        view_after(*all_up(), node_response("n1", to_ms(2), faults=[fault]))
+def bench(seconds: range, changes: Mapping[int, dict[str, Any]] | None = None) -> list[ClientRun]:
+    """Return a run of 100 requests per second, with other figures in some of its seconds."""
+    rows = (ClientLoad(to_ms(end), 1000, "a", "bench", True, ok=100, p99_ms=2) for end in seconds)
+    return read_runs(
+        replace(row, **(changes or {}).get(end, {})) for end, row in zip(seconds, rows, strict=True)
     )
 
 
-@pytest.mark.parametrize(("slow", "count"), [(1, 0), (2, 1)])
-def test_a_nodes_p99_ignores_the_slowest_percent(slow: int, count: int) -> None:
-    counts = RequestCounts.total((served(100 - slow), served(slow, 2000)))
-    view = ScriptedLoad().run(3, n1=SERVING).run(1, n1=counts).context().view
-    assert len(node_slowdowns(view, BEGAN_MS, view.at_ms)) == count
+def summaries(history: History, runs: list[ClientRun], now_s: int) -> list[Summary]:
+    events, now_ms = sorted(history.events, key=lambda event: event.at_ms), to_ms(now_s)
+    rows = timeline_rows(events, runs, members=("n1", "n2", "n3"), now_ms=now_ms)
+    return [
+        summarize(item, rows, Leftovers(events)) for item in find_incidents(events, runs, now_ms)
+    ]
+
+
+def blocks(
+    history: History, runs: list[ClientRun] | None = None, now_s: int = 999
+) -> list[list[str]]:
+    """Return each summary's lines, without the date and the padding."""
+    found = [item.lines() for item in summaries(history, runs or [], now_s)]
+    return [[" ".join(line.split()) for line in (first[21:], *rest)] for first, *rest in found]
+
+
+def delay(history: History, at_s: int, fault: str = "f1") -> None:
+    history.inject(OPERATOR, at_s, fault, "link", "n1>n2", "n2>n1", delay_ms=200)
+
+
+def heal(history: History, at_s: int, fault: str = "f1", by: str = "command") -> None:
+    history.add(OPERATOR, at_s, "fault_lifted", fault=fault, by=by)
+
+
+def down(history: History, at_s: int) -> None:
+    history.add(OPERATOR, at_s, "cluster_stopped")
+    history.act(STOP, at_s, "n1", "n3")
+
+
+def test_overlapping_causes_share_one_summary() -> None:
+    runs = bench(
+        range(-5, 40),
+        {second: {"ok": 0, "rejected": 100, "p99_ms": None} for second in range(11, 21)},
+    )
+    assert blocks(two_kills(), runs) == [
+        [
+            "22s killed n2, started after 18s",
+            "then after 9s: killed n3, started after 9s",
+            "detected after 1ms: n1,n3 suspect n2",
+            "cost 1,000 of 2,400 requests from bench failed; p99 was at most 2ms",
+            "attempts 3,000 attempts got an error from n1 (no quorum); clients can retry",
+            "recovery 20 hints delivered",
+        ]
+    ]
+
+
+@pytest.mark.parametrize(("second_s", "count"), [(10, 1), (11, 2)])
+def test_ten_quiet_seconds_end_an_incident(second_s: int, count: int) -> None:
+    history = History()
+    history.act(KILL, 1, "n2")
+    history.act(KILL, second_s, "n3")
+    assert len(blocks(history)) == count
+
+
+@pytest.mark.parametrize(
+    ("kind", "count"),
+    [("hint_delivered", 1), ("copies_brought_home", 1), ("hint_stored", 2), ("keys_repaired", 2)],
+)
+def test_a_handoff_prolongs_an_incident_but_begins_none(kind: str, count: int) -> None:
+    history = History()
+    for second in (9, 50):
+        history.add("n1", second, kind, count=1)
+    history.act(KILL, 1, "n2")
+    history.act(KILL, 17, "n3")
+    assert len(blocks(history)) == count
+
+
+def test_a_standing_delay_is_in_force_until_a_heal_continues_its_block() -> None:
+    history = History()
+    delay(history, 10)
+    runs = bench(range(90), {second: {"p99_ms": 410} for second in range(11, 71)})
+    name = "slow link n1<>n2 (f1: delays 200ms)"
+    assert blocks(history, bench(range(16), {15: {"p99_ms": 410}}), now_s=15)[0][::3] == [
+        f"5s so far {name}",
+        "recovery the incident is not over",
+    ]
+    assert blocks(history, runs, now_s=69) == [
+        [
+            f"10s {name}",
+            UNDETECTED,
+            "cost none of 1,200 requests from bench failed; "
+            "p99 rose from 2ms to 410ms (high for 11s)",
+            NO_REPAIRS,
+            f"in force {name}",
+        ]
+    ]
+    heal(history, 70)
+    [[heading, _, cost, recovery]] = blocks(history, runs)
+    assert (heading, recovery) == (f"1m {name}, healed after 1m", NO_REPAIRS)
+    assert cost.endswith("(high for 1m)")
+
+
+def test_an_incident_in_between_keeps_its_own_cost() -> None:
+    history = History()
+    delay(history, 1)
+    history.act(KILL, 30, "n2")
+    history.act(START, 33, "n2")
+    heal(history, 60, by="expired")
+    first, second = summaries(
+        history, bench(range(90), {31: {"unknown": 7}, 61: {"wrong": 1}}), 999
+    )
+    assert first.incident.periods == [Span(to_ms(1), to_ms(11)), Span(to_ms(60), to_ms(61))]
+    assert (first.cost.failed, second.cost.failed) == (1, 7)
+    assert first.heading.endswith("expired after 59s")
+    assert ("already", "slow link n1<>n2 (f1: delays 200ms)") in second.facts()
+
+
+def test_a_heal_among_new_causes_is_listed_with_them() -> None:
+    history = History()
+    history.act(OperatorAction.PAUSE, 1, "n1", "n2")
+    history.act(OperatorAction.RESUME, 30, "n1")
+    history.act(KILL, 32, "n3")
+    first, second = blocks(history)
+    assert (first[0], first[-1]) == (
+        "10s paused n1,n2, n1 resumed after 29s",
+        "in force n2 is paused",
+    )
+    assert second[:3] == ["12s resumed n1", "then after 2s: killed n3", "already n1,n2 are paused"]
+
+
+def test_one_heal_of_two_faults_continues_the_later_block() -> None:
+    history = History()
+    for second, fault in ((1, "f1"), (30, "f2")):
+        delay(history, second, fault)
+        heal(history, 60, fault)
+    history.add("n1", 61, "hint_delivered", target="n2", count=1)
+    first, second = blocks(history)
+    assert first[0].endswith("healed after 59s")
+    assert first[-1] == "recovery continues in a later incident"
+    assert second[1] == "then after 30s: slow link n1<>n2 (f1: delays 200ms) healed"
+    assert second[-1] == "recovery 1 hint delivered"
+
+
+def test_down_ends_an_incident_and_neither_it_nor_up_begins_one() -> None:
+    history = History()
+    history.act(KILL, 1, "n2")
+    down(history, 4)
+    history.add("n3", 4, "member_suspected", member="n1")
+    assert blocks(history, now_s=5) == [
+        ["3s killed n2, taken down after 3s", UNDETECTED, UNMEASURED, NO_REPAIRS]
+    ]
+    history.act(START, 8, "n1", "n2", "n3")
+    history.act(STOP, 9, "n1")
+    _, outage = blocks(history, bench(range(9), {7: {"rejected": 5}}))
+    assert outage[:3] == [
+        "13s failed requests, with no new cause on record",
+        "then after 3s: stopped n1",
+        "already the cluster is down",
+    ]
+
+
+def test_a_heal_does_not_continue_a_block_across_down() -> None:
+    history = History()
+    delay(history, 1)
+    down(history, 3)
+    history.act(START, 4, "n1", "n3")
+    heal(history, 5)
+    assert [item.incident.span.duration_ms for item in summaries(history, [], 99)] == [2000, 0]
+
+
+def test_attempts_are_never_given_as_the_cost() -> None:
+    history = History()
+    history.inject(OPERATOR, 1, "f1", "disk", disk_full=True, nodes=["n2"])
+    history.fail("n2", 1, 2, rejected=244, cause="disk full")
+    heal(history, 3)
+    assert blocks(history, bench(range(9)))[0][1:4] == [
+        "detected after 1.0s: the disk is full on n2",
+        "cost none of 400 requests from bench failed; p99 was at most 2ms",
+        "attempts 244 attempts got an error from n2 (disk full); clients can retry",
+    ]
+
+
+def test_errors_without_a_cause_or_a_client_are_an_incident() -> None:
+    history = History()
+    history.fail("n1", 1, 2, unknown=1)
+    assert blocks(history)[0][:2] == [
+        "1s errors from the nodes, with no new cause on record",
+        UNMEASURED,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({2: {"p99_ms": 249}, 3: {"p99_ms": 249}}, "p99 was at most 249ms"),
+        ({2: {"p99_ms": 250}}, "p99 rose from 2ms to 250ms (high for 1s)"),
+        ({end: {"p99_ms": 49} for end in (2, 3, 4)}, "p99 was at most 49ms"),
+        ({end: {"p99_ms": 50} for end in (2, 3, 4)}, "p99 rose from 2ms to 50ms (high for 3s)"),
+        ({8: {"p99_ms": 4000}}, "p99 rose from 2ms to 4.0s (high for 1s)"),
+        ({8: {"p99_ms": 2000}}, "p99 was at most 2ms"),
+        ({4: {"ok": 0, "oldest_waiting_ms": 3000}}, "requests waited up to 3.0s"),
+    ],
+)
+def test_slowness_is_a_cost_but_a_blip_is_not(changes: dict, expected: str) -> None:
+    history = History()
+    delay(history, 1)
+    heal(history, 5)
+    assert blocks(history, bench(range(-3, 20), changes))[0][2].endswith(expected)
+
+
+def test_the_time_that_no_client_measured_is_stated() -> None:
+    history = History()
+    delay(history, 1)
+    heal(history, 9)
+    assert blocks(history, bench(range(6, 20), {7: {"p99_ms": 900}}))[0][2] == (
+        "cost none of 500 requests from bench failed; p99 was at most 900ms; "
+        "no client was measured for 4s"
+    )
+
+
+def test_each_cause_gets_the_first_wave_of_new_suspicions() -> None:
+    history = History()
+    history.inject(OPERATOR, 1, "f1", "partition", "n1>n2", "n2>n1", "n1>n3", "n3>n1", drop=True)
+    history.act(KILL, 9, "n3")
+    for observer, member, second in ("124", "134", "214", "315", "138", "139", "239"):
+        history.add(f"n{observer}", int(second), "member_suspected", member=f"n{member}")
+    assert blocks(history)[0][2:4] == [
+        "detected after 3.0s: n1 and n2,n3 suspect each other",
+        "detected after 8.0s: n2 suspects n3",
+    ]
+
+
+def test_a_late_node_and_a_wrong_clock_are_detections() -> None:
+    history = History()
+    delay(history, 1)
+    history.add("n2", 2, "clock_corrected", by_ms=0)
+    history.add("n3", 3, "clock_corrected", by_ms=-5000)
+    for observer in ("n1", "n3"):
+        history.add(observer, 4, "peer_late", peer="n2", pace="late", round_trip_ms=1400)
+    clock, late = summaries(history, [], 99)[0].findings
+    assert clock.text.startswith("n3 ") and "5000" in clock.text
+    assert late.text.startswith("n2 is late") and late.at_ms == to_ms(4)
+
+
+def test_a_rebuild_lasts_until_it_finishes() -> None:
+    history = History()
+    history.act(OperatorAction.WIPE, 1, "n2")
+    history.add("n2", 2, "rebuild_started", partitions=600)
+    history.add("n3", 2, "rebuild_started", partitions=0)
+    assert blocks(history, now_s=50) == [
+        [
+            "49s so far wiped n2",
+            UNMEASURED,
+            "recovery the incident is not over; so far, n2 still rebuilding",
+        ]
+    ]
+    history.add("n3", 30, "rebuild_finished")
+    history.add("n2", 59, "keys_repaired", peer="n1", count=40)
+    history.add("n2", 60, "rebuild_finished")
+    assert blocks(history) == [
+        ["59s wiped n2", UNMEASURED, "recovery n2 rebuilt 600 ranges; 40 keys repaired"]
+    ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields"),
+    [
+        ("change_ended", {"outcome": "rolled back"}),
+        ("operator_killed", {"member": "n4"}),
+        ("node_crashed", {"member": "n4"}),
+        ("cluster_stopped", {}),
+    ],
+)
+def test_interrupted_streaming_does_not_keep_an_incident_open(kind: str, fields: dict) -> None:
+    history = History()
+    history.add(OPERATOR, 1, "change_requested", joining=["n4"], requested_by="dashboard")
+    history.add("n4", 2, "gain_started", partitions=9)
+    history.add(OPERATOR, 30, kind, **fields)
+    [summary] = summaries(history, [], 99)
+    assert summary.incident.is_over
+    assert "add n4 (requested by dashboard)" in summary.heading
+    assert "streamed" not in dict(summary.facts())["recovery"]
+
+
+def test_hints_and_siblings_are_in_force_only_while_they_exist() -> None:
+    history = History()
+    history.act(KILL, 1, "n2")
+    for key in "abc":
+        history.add("n1", 2, "sibling_created", key=key)
+    history.add("n3", 2, "sibling_created", key="a")
+    for holder in ("n1", "n3"):
+        history.add(holder, 2, "hint_stored", target="n2", count=5, queued=5)
+    history.add("n1", 3, "hint_dropped", target="n2", count=1)
+    history.add("n1", 40, "siblings_settled", key="b")
+    history.add("n1", 41, "sibling_created", key="later")
+    assert blocks(history)[0][-2:] == [
+        "recovery 1 hint dropped",
+        "in force n2 is down; 9 hints are pending; 2 keys have siblings",
+    ]
+    history.act(OperatorAction.WIPE, 60, "n3")
+    assert summaries(history, [], 99)[0].pending_hints == 4
+    history.act(OperatorAction.REMOVE, 80, "n2")
+    assert blocks(history)[0][-1] == "in force 2 keys have siblings"
+
+
+@pytest.mark.parametrize(
+    ("action", "kind", "heading"),
+    [
+        (OperatorAction.PAUSE, "was_stalled", "4s paused n2, resumed after 4s"),
+        (KILL, "node_started", "4s killed n2, started after 4s"),
+        (KILL, "was_stalled", "10s killed n2"),
+    ],
+)
+def test_a_node_can_come_back_without_kvctl(
+    action: OperatorAction, kind: str, heading: str
+) -> None:
+    history = History()
+    for node, second in (("n2", 0), ("n1", 3), ("n2", 5)):
+        history.add(node, second, kind)
+    history.act(action, 1, "n2")
+    assert blocks(history)[0][0] == heading
+
+
+def test_a_hidden_fault_shows_only_its_id() -> None:
+    history = History()
+    history.add(OPERATOR, 1, "fault_hidden", fault="f1", expires_ms=None)
+    assert blocks(history) == [
+        ["10s hidden fault (f1)", UNDETECTED, UNMEASURED, NO_REPAIRS, "in force hidden fault (f1)"]
+    ]
+
+
+def test_a_narrow_summary_wraps_under_its_texts() -> None:
+    [summary] = summaries(two_kills(), [], 99)
+    lines = summary.lines(44)
+    assert max(map(len, lines)) <= 44 < max(map(len, summary.lines()))
+    assert " ".join(lines).split() == " ".join(summary.lines()).split()
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_each_failure_and_each_cause_is_in_exactly_one_incident(seed: int) -> None:
+    rng, history, causes, attempts = random.Random(seed), History(), 0, 0
+    for second in sorted(rng.sample(range(1, 300), 30)):
+        choice, node = rng.randrange(6), rng.choice(("n1", "n2"))
+        if choice == 0:
+            delay(history, second, f"f{second}")
+            heal(history, second + rng.randint(1, 60), f"f{second}")
+        elif choice in (1, 2):
+            history.act((KILL, START)[choice - 1], second, node)
+        elif choice == 3:
+            history.add(OPERATOR, second, "cluster_stopped")
+        else:
+            history.fail(node, second, second + 1, rejected=second)
+            attempts += second
+        causes += choice < 2
+    failing = {second: {"unknown": second} for second in rng.sample(range(1, 400), 25)}
+    found = summaries(history, bench(range(400), failing), 400)
+    assert sum(item.cost.failed for item in found) == sum(failing)
+    assert sum(failed_attempts(item.incident) for item in found) == attempts
+    assert sum(len(item.incident.causes) for item in found) == causes
+    samples = [sample.at_ms for item in found for _, sample in item.incident.samples]
+    assert len(samples) == len(set(samples))

@@ -1,0 +1,163 @@
+"""The causes of incidents, each paired with whatever ended it.
+
+A fault is in force until it is lifted, a membership change until it ends, and a node's outage until
+the next thing happens to that node. `kvctl down` ends every outage, and is itself in force until a
+node is started. Faults outlast it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from operator import attrgetter
+from typing import NamedTuple
+
+from kvctl.analysis.event_format import of_type
+from kvctl.analysis.timeline.interventions import Action, find_actions
+from kvctl.engine.operator_events import (
+    ActionEvent,
+    ChangeCanceled,
+    ChangeEnded,
+    ChangeRequested,
+    ClusterStopped,
+    NodeCrashed,
+    OperatorAction,
+    OperatorPaused,
+)
+from kvctl_node.protocol.events import FaultLifted, NodeEvent, NodeStarted, WasStalled
+
+DOWN = "taken down"
+"""The `verb` with which `kvctl down` ends a node's outage."""
+_FAULT_ENDINGS = {"expired": "expired", "removal": "ended by a removal"}
+
+
+class Ending(NamedTuple):
+    """The end of a cause, or of its effect on some nodes."""
+
+    at_ms: int
+    verb: str
+    """What happened, such as `healed` or `started`."""
+    nodes: tuple[str, ...] = ()
+
+
+@dataclass(eq=False)
+class Cause:
+    """An action, and what has become of it."""
+
+    action: Action
+    nodes: tuple[str, ...] = ()
+    """The nodes of an action on nodes, or of a crash."""
+    is_lasting: bool = True
+    """False for an action that leaves nothing in force, such as a wipe."""
+    endings: list[Ending] = field(default_factory=list)
+
+    @property
+    def at_ms(self) -> int:
+        return self.action.at_ms
+
+    @property
+    def is_shutdown(self) -> bool:
+        return isinstance(self.action.events[0], ClusterStopped)
+
+    def remaining_nodes(self, at_ms: float = math.inf) -> list[str]:
+        """Return the nodes whose outage had not ended by `at_ms`."""
+        back = {name for ending in self.endings if ending.at_ms <= at_ms for name in ending.nodes}
+        return [name for name in self.nodes if name not in back]
+
+    def is_in_force(self, at_ms: float = math.inf) -> bool:
+        """Return whether the cause had begun and not ended at `at_ms`, or by default, now."""
+        if not self.is_lasting or at_ms < self.at_ms:
+            return False
+        if self.nodes:
+            return bool(self.remaining_nodes(at_ms))
+        return all(ending.at_ms > at_ms for ending in self.endings)
+
+
+def find_causes(events: Sequence[NodeEvent]) -> list[Cause]:
+    """Return the causes in time order, including each `kvctl down`."""
+    shutdowns = [Action(event.at_ms, [event]) for event in of_type(ClusterStopped, events)]
+    pairing = _Pairing([event for event in events if isinstance(event, NodeStarted | WasStalled)])
+    for action in sorted([*shutdowns, *find_actions(events)], key=attrgetter("at_ms")):
+        pairing.add(action)
+    pairing.end_unrecorded(math.inf)
+    return pairing.causes
+
+
+class _Pairing:
+    """The causes so far, and those of them that are in force."""
+
+    def __init__(self, signs_of_life: Sequence[NodeEvent]) -> None:
+        self.causes: list[Cause] = []
+        self._signs_of_life = signs_of_life
+        self._faults: dict[str, Cause] = {}
+        self._outages: dict[str, Cause] = {}
+        self._change: Cause | None = None
+        self._shutdown: Cause | None = None
+
+    def add(self, action: Action) -> None:
+        at_ms = action.at_ms
+        match first := action.events[0]:
+            case ActionEvent() | NodeCrashed():
+                self._on_nodes(action, first)
+            case ClusterStopped():
+                self.end_unrecorded(at_ms)
+                self._end_outages(list(self._outages), at_ms, DOWN)
+                self._shutdown = self._shutdown or self._begin(action)
+            case ChangeRequested():
+                self._change = self._begin(action)
+            case ChangeEnded() if self._change:
+                self._change.endings.append(Ending(at_ms, first.outcome))
+                self._change = None
+            case FaultLifted() if first.fault in self._faults:
+                verb = _FAULT_ENDINGS.get(first.by, "healed")
+                self._faults.pop(first.fault).endings.append(Ending(at_ms, verb))
+            case FaultLifted() | ChangeEnded() | ChangeCanceled():
+                self._begin(action, is_lasting=False)
+            case _ if action.fault:
+                self._faults[action.fault.id] = self._begin(action)
+
+    def _on_nodes(self, action: Action, first: ActionEvent | NodeCrashed) -> None:
+        names = tuple(
+            dict.fromkeys(event.subject for event in action.events if event.kind == first.kind)
+        )
+        operation = first.action if isinstance(first, ActionEvent) else None
+        if operation is OperatorAction.WIPE:
+            self._begin(action, names, is_lasting=False)
+        elif operation and operation.is_recovery:
+            self._end_outages(names, action.at_ms, operation.past_tense)
+            if self._shutdown:
+                self._shutdown.endings.append(Ending(action.at_ms, operation.past_tense))
+                self._shutdown = None
+        else:
+            self.end_unrecorded(action.at_ms, names)
+            self._end_outages(names, action.at_ms, operation.past_tense if operation else "crashed")
+            is_part_of_shutdown = self._shutdown and operation is OperatorAction.STOP
+            if operation is not OperatorAction.REMOVE and not is_part_of_shutdown:
+                self._outages |= dict.fromkeys(names, self._begin(action, names))
+
+    def _begin(
+        self, action: Action, nodes: tuple[str, ...] = (), *, is_lasting: bool = True
+    ) -> Cause:
+        self.causes.append(Cause(action, nodes, is_lasting))
+        return self.causes[-1]
+
+    def _end_outages(self, names: Iterable[str], at_ms: int, verb: str) -> None:
+        by_cause: dict[Cause, list[str]] = {}
+        for name in names:
+            if name in self._outages:
+                by_cause.setdefault(self._outages.pop(name), []).append(name)
+        for cause, ended in by_cause.items():
+            cause.endings.append(Ending(at_ms, verb, tuple(ended)))
+
+    def end_unrecorded(self, before_ms: float, names: Iterable[str] | None = None) -> None:
+        """End the outages of nodes that came back without kvctl, as after a `kill -CONT`."""
+        for name in self._outages.keys() & (self._outages if names is None else names):
+            cause = self._outages[name]
+            is_paused = isinstance(cause.action.events[0], OperatorPaused)
+            for event in self._signs_of_life:
+                is_start = isinstance(event, NodeStarted)
+                is_later = event.node == name and cause.at_ms < event.at_ms < before_ms
+                if is_later and (is_start or is_paused):
+                    self._end_outages([name], event.at_ms, "started" if is_start else "resumed")
+                    break

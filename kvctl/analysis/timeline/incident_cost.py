@@ -1,0 +1,180 @@
+"""What an incident cost the clients.
+
+Only a client knows what became of a request. A node counts an attempt that the client then retried
+elsewhere, but not a request that never reached it. The cost is therefore what kvctl's own clients
+measured, and the nodes' failed attempts are a separate figure that is never called a cost.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from functools import reduce
+from operator import add
+from statistics import median_low
+from typing import NamedTuple
+
+from kvctl.analysis.cluster_view.snapshot import ClientRun, LoadSample
+from kvctl.analysis.event_format import of_type
+from kvctl.analysis.timeline.failure_periods import Span, read_failures
+from kvctl.analysis.timeline.incidents import Incident
+from kvctl.text.durations import format_duration
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import format_names
+from kvctl.text.plural import pluralize
+from kvctl_node.protocol.events import RequestsFailed
+
+BASELINE_SAMPLES = 30
+SLOW_FACTOR, SLOW_MS_MIN = 5, 50
+"""A p99 has risen from this multiple of the usual one, provided that it reaches the minimum."""
+BLIP_LENGTH_MS, BLIP_P99_MS = 3000, 250
+"""A rise that stays below both of these limits is what a busy host causes, and does not count."""
+UNMEASURED_MS_MIN = 2000
+"""The shortest time without a client's reports that is worth pointing out."""
+
+
+class Cost(NamedTuple):
+    """What the clients measured during an incident. A p99 is that of one second's successes."""
+
+    runs: Sequence[ClientRun]
+    requests: int
+    failed: int
+    usual_p99_ms: float | None
+    """The median before the incident, or None if the clients were not running then."""
+    peak_p99_ms: float | None
+    slow_ms: int
+    """For how long the p99 had risen above the usual one."""
+    waited_ms: int
+    """The longest that a request had been waiting in a second without any success."""
+    unmeasured_ms: int
+    """How much of the incident no client has reported on."""
+
+
+def client_cost(incident: Incident) -> Cost | None:
+    """Return the cost, or None if no client reported on any part of the incident."""
+    samples = [sample for _, sample in incident.samples]
+    if not samples:
+        return None
+    runs = list({id(run): run for run, _ in incident.samples}.values())
+    by_run = [list(undisturbed_samples(run)) for run in runs]
+    usual_ms = usual_p99_ms(by_run, incident.span.began_ms)
+    own = set(map(id, samples))
+    timed = [sample for history in by_run for sample in history if id(sample) in own]
+    failed = sum(sample.failed for sample in samples)
+    peak_ms = max((item.p99_ms for item in timed if item.p99_ms is not None), default=None)
+    slow_ms = _covered_ms(item.span for item in timed if is_slow(item.p99_ms, usual_ms))
+    is_blip = slow_ms < BLIP_LENGTH_MS and (peak_ms or 0) < BLIP_P99_MS
+    return Cost(
+        runs,
+        requests=failed + sum(sample.counts.ok for sample in samples),
+        failed=failed,
+        usual_p99_ms=usual_ms,
+        peak_p99_ms=peak_ms,
+        slow_ms=0 if is_blip else slow_ms,
+        waited_ms=max((item.oldest_waiting_ms for item in timed if item.is_stalled), default=0),
+        unmeasured_ms=sum(_unmeasured_ms(period, samples) for period in incident.periods),
+    )
+
+
+def is_slow(p99_ms: float | None, usual_ms: float | None) -> bool:
+    """Return whether a p99 has risen, which cannot be told without a usual one."""
+    return bool(p99_ms and usual_ms and p99_ms >= max(SLOW_MS_MIN, SLOW_FACTOR * usual_ms))
+
+
+def usual_p99_ms(histories: Iterable[Sequence[LoadSample]], before_ms: int) -> float | None:
+    """Return the median p99 of the last seconds before a time, or None if none was measured."""
+    latencies_ms = []
+    for samples in histories:
+        earlier = [item.p99_ms for item in samples if item.at_ms <= before_ms and item.p99_ms]
+        latencies_ms += earlier[-BASELINE_SAMPLES:]
+    return median_low(latencies_ms) if latencies_ms else None
+
+
+def undisturbed_samples(run: ClientRun) -> Iterator[LoadSample]:
+    """Yield the samples whose latency does not include a suspension of the client itself."""
+    resumed = {gap.ended_ms for gap in run.gaps}
+    resumed_ms = 0
+    for sample in run.samples:
+        if sample.began_ms in resumed:
+            resumed_ms = sample.began_ms
+        if sample.began_ms - max(sample.p99_ms or 0, sample.oldest_waiting_ms) >= resumed_ms:
+            yield sample
+
+
+def _covered_ms(spans: Iterable[Span]) -> int:
+    """Return the time that at least one of the spans covers."""
+    total_ms = until_ms = 0
+    for began_ms, ended_ms in sorted(spans):
+        total_ms += max(0, ended_ms - max(began_ms, until_ms))
+        until_ms = max(until_ms, ended_ms)
+    return total_ms
+
+
+def _unmeasured_ms(period: Span, samples: Iterable[LoadSample]) -> int:
+    within = (
+        Span(max(item.began_ms, period.began_ms), min(item.at_ms, period.ended_ms))
+        for item in samples
+    )
+    return period.duration_ms - _covered_ms(span for span in within if span.duration_ms > 0)
+
+
+def name_clients(runs: Iterable[ClientRun]) -> str:
+    """Return a phrase such as `bench`, `T` or `2 benchmarks and T`."""
+    sources = Counter(run.source for run in runs)
+    benchmarks = "bench" if sources["bench"] == 1 else f"{sources['bench']} benchmarks"
+    names = {benchmarks: sources["bench"], "T": sources["T"]}
+    return " and ".join(name for name, count in names.items() if count)
+
+
+def describe_cost(cost: Cost | None) -> str:
+    """Return a sentence such as `20 of 700 requests from bench failed; p99 stayed within 9ms`."""
+    if cost is None:
+        return "unknown: no client was measured"
+    clients = name_clients(cost.runs)
+    clauses = [f"no request from {clients} completed"]
+    if cost.requests:
+        failed = f"{cost.failed:,}" if cost.failed else "none"
+        clauses = [f"{failed} of {pluralize(cost.requests, 'request')} from {clients} failed"]
+    clauses += _describe_latency(cost)
+    if cost.unmeasured_ms >= UNMEASURED_MS_MIN:
+        clauses.append(f"no client was measured for {Span(0, cost.unmeasured_ms).length}")
+    return "; ".join(clauses)
+
+
+def _describe_latency(cost: Cost) -> Iterator[str]:
+    if cost.peak_p99_ms is not None:
+        peak = format_latency(cost.peak_p99_ms)
+        if cost.slow_ms and cost.usual_p99_ms:
+            usual, length = format_latency(cost.usual_p99_ms), Span(0, cost.slow_ms).length
+            yield f"p99 rose from {usual} to {peak} (high for {length})"
+        else:
+            yield f"p99 was at most {peak}"
+    if cost.waited_ms > (cost.peak_p99_ms or 0):
+        yield f"requests waited up to {format_latency(cost.waited_ms)}"
+
+
+def format_latency(milliseconds: float) -> str:
+    """Format a latency or a short delay, such as `0.4ms`, `12ms` or `2.0s`."""
+    if milliseconds < 1:
+        return f"{milliseconds:.1f}ms"
+    return (
+        f"{milliseconds / 1000:.1f}s"
+        if 999.5 <= milliseconds < 60_000
+        else format_duration(milliseconds / 1000)
+    )
+
+
+def failed_attempts(incident: Incident) -> int:
+    """Return the number of attempts that the nodes rejected or reported as unknown."""
+    return sum(item.rejected + item.unknown for item in of_type(RequestsFailed, incident.events))
+
+
+def describe_attempts(incident: Incident) -> str:
+    """Describe the errors that the nodes returned, or return "" if there were none."""
+    reports = of_type(RequestsFailed, incident.events)
+    if not reports:
+        return ""
+    total = reduce(add, filter(None, map(read_failures, reports)))
+    nodes = escape_unprintable(format_names({report.node for report in reports}))
+    attempts = pluralize(total.count, "attempt")
+    return f"{attempts} got an error from {nodes} ({total.listed_causes}); clients can retry"
