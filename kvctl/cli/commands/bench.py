@@ -153,7 +153,8 @@ def bench(
 
     If the keys cannot be written at the start or deleted afterward, the exit code is that of the
     failed request, unless a key was lost. The deletes wait up to five seconds for pending hints. A
-    write that only an unreachable node holds can reappear later; --cleanup deletes it.
+    write that only an unreachable node holds can reappear later; --cleanup deletes it. --cleanup
+    recognizes a benchmark's keys by a checksum, so it keeps your own keys under `bench/`.
 
     Examples:
       kvctl bench                                    write for 10 seconds

@@ -72,6 +72,7 @@ def test_the_error_gives_the_count_and_the_first_failure(client: kvctl.Client) -
     with pytest.raises(kvctl.BatchError, match=message) as raised, client.batch(1) as batch:
         batch.put_all(dict.fromkeys("abc", "v"))
     assert isinstance(raised.value.__cause__, InvalidRequestError)
+    assert "raise_errors=False" in raised.value.hint
 
 
 def test_the_count_covers_only_the_failures_so_far(client: kvctl.Client) -> None:

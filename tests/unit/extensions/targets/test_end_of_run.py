@@ -179,7 +179,7 @@ def test_a_rejected_delete_is_repeated_and_then_reported(engine: str, rejections
 
     if engine == "builtin":
         batch = Mock(delete=lambda key: Mock(result=partial(delete, key)))
-        store = Mock(_client=Mock(batch=lambda: nullcontext(batch)))
+        store = Mock(_client=Mock(batch=lambda **_: nullcontext(batch)))
         store.delete_keys = partial(KvctlStore.delete_keys, store)
     else:
         store = MemoryStore(MemoryTarget())
