@@ -48,7 +48,7 @@ from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, ContradictionError, ExitCode, KvctlError
 from kvctl.health.quorum_summary import describe_configured_sizes
-from kvctl.paths import cluster_directory, open_cluster
+from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.command_hints import quote_prefixes
@@ -99,7 +99,7 @@ def check(
     """Validate a configuration file without starting a cluster.
 
     Prints the problem and exits with code 1 if `kvctl up --config` would reject the file. The
-    output of `kvctl config show -o json` passes only where its cluster exists.
+    output of `kvctl config show -o json` passes, but applies only to the cluster that it came from.
 
     Examples:
       kvctl config check sample_configs/three.toml
@@ -126,18 +126,13 @@ def _check_as_up_would(run: Invocation, file: ConfigFile) -> ClusterConfig:
     if not config.nodes:
         options = UpOptions(config=config, config_settings=setting_names(file.written()))
         config = new_config(config.name, options)[0]
-    if not _is_exported_from_this_home(config):
-        reject_identity_fields("" if config.cluster_id else config.name, config)
+    if config.name and config.cluster_id:
+        run.out.note(f"the file was exported from cluster {config.name!r}, and applies only to it")
+        return config
+    reject_identity_fields(config.name, config)
     if (name := config.name) and name != run.options.cluster:
         run.out.note(f"the file is for cluster {name!r}; select it with `-c {name}`")
     return config
-
-
-def _is_exported_from_this_home(config: ClusterConfig) -> bool:
-    if not (config.name and config.cluster_id):
-        return False
-    directory = cluster_directory(config.name)
-    return directory.exists() and directory.load_copy().cluster_id == config.cluster_id
 
 
 @command("show", needs=Capability.SETTINGS)

@@ -230,16 +230,15 @@ def test_show_prints_the_configuration_the_cluster_uses(kvctl: Command) -> None:
     assert "nodes.n1.client_port\t7001" in kvctl("config", "show").text.splitlines()
 
 
-def test_check_names_every_field_that_ties_an_exported_file_to_its_cluster(kvctl: Command) -> None:
+def test_an_exported_file_is_valid_but_cannot_create_another_cluster(kvctl: Command) -> None:
     make_cluster()
     exported = kvctl("config", "show", "-o", "json").document
     foreign = json.dumps(exported | {"cluster_id": "f" * 32, "made_at": "1:2:/there"}).encode()
     checked = kvctl("config", "check", "-", stdin=foreign)
     started = kvctl("-c", "other", "up", "--config", "-", stdin=foreign)
-    assert (checked.code, started.code) == (1, 2)
-    assert checked.stderr.endswith(started.stderr.removeprefix("error: "))
-    assert all(field in checked.stderr for field in ("name", "cluster_id", "made_at"))
-    assert kvctl("config", "check", "-", stdin=json.dumps(exported).encode()).code == 0
+    assert (checked.code, started.code) == (0, 2)
+    assert "'shop'" in checked.stderr
+    assert all(field in started.stderr for field in ("name", "cluster_id", "made_at"))
 
 
 @pytest.mark.parametrize(
