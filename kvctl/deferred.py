@@ -56,7 +56,7 @@ def main(arguments: list[str] | None = None) -> int:
         if options.autoscale:
             from kvctl.extensions.autoscaler.daemon import run_autoscaler  # noqa: PLC0415 - an extension
 
-            caller = caller._replace(command="kvctl autoscaler")
+            caller = caller._replace(command="the autoscaler")
             selected = EngineOptions(directory.name, caller=caller, home=directory.home)
             run_autoscaler(options.autoscale, BuiltinEngine(selected))
         elif options.gateway:

@@ -96,8 +96,9 @@ class LocalDeployment(Deployment):
     @property
     def requester(self) -> str:
         """Another program's arguments are left out, because they may contain secrets."""
-        command = self._caller.command or command_line()
-        return command if command.startswith("kvctl ") else Path(sys.argv[0]).name
+        line = command_line()
+        program = line if line.startswith("kvctl ") else Path(sys.argv[0]).name
+        return self._caller.command or program
 
     def timeout_clause(self) -> str:
         return timeout_clause(self._directory)
