@@ -27,6 +27,8 @@ QUIET_MS = 2000
 FIGURE_RATIO_MAX = 1.25
 """How much a late node's or link's figure can change before it gets a new row."""
 _REPORT_KINDS = PACE_KINDS | {"peer_unreachable", "peer_reachable", "node_started", "was_stalled"}
+Subject = tuple[str, ...]
+"""A node, or the two ends of a link."""
 
 
 class _Report(NamedTuple):
@@ -128,12 +130,12 @@ class LatenessReplay:
         measured = {name: self._measurements(name) for name in observers}
         before, now = self._shown, find_lateness(measured, self._replica_timeout_ms)
         for name in (name for name in before.nodes if name not in now.nodes):
-            yield _recovery_row(f"{name} is", burst, {name})
+            yield _recovery_row(f"{name} is", burst, [(name,)])
         ended = [link for link in before.links if link not in now.links]
         if ended := [link for link in ended if now.nodes.keys().isdisjoint(link)]:
             listed = summarize_list("<>".join(link) for link in ended)
             subject = f"link {listed} is" if len(ended) == 1 else f"links {listed} are"
-            yield _recovery_row(subject, burst, set[str]().union(*ended))
+            yield _recovery_row(subject, burst, ended)
         nodes, links = dict(now.nodes), now.links
         for name, late in now.nodes.items():
             old = before.nodes.get(name)
@@ -141,16 +143,16 @@ class LatenessReplay:
             if old and is_alike and _is_close(old.round_trip_ms, late.round_trip_ms):
                 nodes[name] = old
             else:
-                evidence = _evidence(burst, {name}, "peer_late")
-                source = "" if late.observers else _reporters(evidence, {name})
-                yield _verdict_row(describe_late_node(name, late), source, evidence, {name})
+                reports = _reports(burst, [(name,)], "peer_late")
+                source = "" if late.observers else _reporters(reports, name)
+                evidence = reports or _involving(burst, [(name,)])
+                yield _verdict_row(describe_late_node(name, late), source, evidence, name)
         if all(_is_close(before.links.get(link, 0), links[link]) for link in links):
             links = {link: before.links[link] for link in links}
         else:
             (text,) = describe_lateness(now._replace(nodes={}), len(measured))
-            ends = set[str]().union(*links)
-            evidence = _evidence(burst, ends, "peer_late")
-            yield _verdict_row(text, _reporters(evidence, ends), evidence, ends)
+            reports = _reports(burst, links, "peer_late")
+            yield _verdict_row(text, _reporters(reports), reports or _involving(burst, links))
         self._shown = now._replace(nodes=nodes, links=links)
 
 
@@ -159,30 +161,46 @@ def _is_close(first_ms: int, second_ms: int) -> bool:
 
 
 def _verdict_row(
-    verdict: str, source: str, evidence: Sequence[NodeEvent], nodes: set[str]
+    verdict: str, source: str, evidence: Sequence[NodeEvent], node: str = ""
 ) -> TimelineRow:
-    return _row(verdict + source, evidence, nodes)._replace(finding=escape_unprintable(verdict))
+    return _row(verdict + source, evidence, node)._replace(finding=escape_unprintable(verdict))
 
 
-def _recovery_row(subject: str, burst: Sequence[NodeEvent], nodes: set[str]) -> TimelineRow:
+def _recovery_row(
+    text: str, burst: Sequence[NodeEvent], subjects: Sequence[Subject]
+) -> TimelineRow:
     """Return the row for the end of a verdict, which a node's outage can also bring about."""
-    evidence = _evidence(burst, nodes, "peer_prompt")
-    state = "no longer late" if evidence[0].kind == "peer_prompt" else "no longer reported late"
-    return _row(f"{subject} {state}{_reporters(evidence, nodes)}", evidence, nodes)
+    reports = _reports(burst, subjects, "peer_prompt")
+    node = subjects[0][0] if len(subjects[0]) == 1 else ""
+    state = "no longer late" if reports else "no longer reported late"
+    return _row(
+        f"{text} {state}{_reporters(reports, node)}", reports or _involving(burst, subjects), node
+    )
 
 
-def _evidence(burst: Sequence[NodeEvent], nodes: set[str], kind: str) -> Sequence[NodeEvent]:
-    """Return the events that involve `nodes`, and only those of `kind` if there are any."""
-    involved = [event for event in burst if nodes & {event.node, event.subject}]
-    return [event for event in involved if event.kind == kind] or involved or burst
+def _reports(
+    burst: Sequence[NodeEvent], subjects: Collection[Subject], kind: str
+) -> list[NodeEvent]:
+    """Return the events of one kind that measure a link of the nodes, or one of the links."""
+    return [
+        event
+        for event in burst
+        if event.kind == kind
+        and any({event.node, event.subject}.issuperset(subject) for subject in subjects)
+    ]
 
 
-def _reporters(evidence: Sequence[NodeEvent], nodes: set[str]) -> str:
-    reporters = {event.node for event in evidence}
-    others = reporters - nodes if len(nodes) == 1 else reporters
-    return f"  (reported by {format_names(others or reporters)})"
+def _involving(burst: Sequence[NodeEvent], subjects: Collection[Subject]) -> Sequence[NodeEvent]:
+    """Return the events that have changed a verdict, when none of them is a report on it."""
+    nodes = set[str]().union(*subjects)
+    return [event for event in burst if nodes & {event.node, event.subject}] or burst
 
 
-def _row(text: str, evidence: Sequence[NodeEvent], nodes: set[str]) -> TimelineRow:
-    row = TimelineRow.of_events(escape_unprintable(text), evidence)
-    return row._replace(subject=min(nodes)) if len(nodes) == 1 else row
+def _reporters(reports: Sequence[NodeEvent], node: str = "") -> str:
+    """Return a note on who made the reports. The late `node` counts only if no peer did."""
+    reporters = {event.node for event in reports}
+    return f"  (reported by {format_names(reporters - {node} or reporters)})" if reports else ""
+
+
+def _row(text: str, evidence: Sequence[NodeEvent], node: str = "") -> TimelineRow:
+    return TimelineRow.of_events(escape_unprintable(text), evidence)._replace(subject=node)

@@ -7,7 +7,7 @@ that they are about, which keeps a partition to one page, and the repeated outag
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from kvctl.analysis.diagrams.space_time import TimelineRow
@@ -30,6 +30,9 @@ from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.event_text import describe_action
 from kvctl_node.protocol.events import HintDelivered, HintEvent, HintStored, NodeEvent
+
+_HINT_REPORT_LAG_MS = 1250
+"""How long a node can hold a hint before it logs it, so that it seems to have none."""
 
 
 @dataclass
@@ -131,20 +134,23 @@ def _row(group: Sequence[NodeEvent], finals: Collection[EventKey]) -> TimelineRo
     return TimelineRow.of_events(text, group)
 
 
-def final_deliveries(events: Sequence[NodeEvent]) -> Iterator[EventKey]:
-    """Yield the deliveries that left no node with hints for the target, unless some were lost."""
+def final_deliveries(events: Sequence[NodeEvent]) -> set[EventKey]:
+    """Return the deliveries that left no node with hints for the target, unless some were lost."""
     holders: defaultdict[str, set[str]] = defaultdict(set)
     incomplete: set[str] = set()
+    finals: defaultdict[str, list[NodeEvent]] = defaultdict(list)
     for event in events:
         target = event.subject
         if event.kind == "hint_dropped":
             incomplete.add(target)
+        elif isinstance(event, HintStored | HintDelivered) and event.queued:
+            holders[target].add(event.node)
+            while finals[target] and event.at_ms - finals[target][-1].at_ms <= _HINT_REPORT_LAG_MS:
+                finals[target].pop()
         elif isinstance(event, HintStored | HintDelivered):
-            if not event.queued:
-                holders[target].discard(event.node)
-            else:
-                holders[target].add(event.node)
+            holders[target].discard(event.node)
             if event.kind == "hint_delivered" and not holders[target]:
                 if target not in incomplete:
-                    yield event_key(event)
+                    finals[target].append(event)
                 incomplete.discard(target)
+    return {event_key(event) for found in finals.values() for event in found}

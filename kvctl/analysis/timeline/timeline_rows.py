@@ -64,7 +64,7 @@ def timeline_rows(
     joining = {item.node for item in events if item.kind == "node_started" and item.generation == 1}
     everyone = {*members, *(event.node for event in events)} - {OPERATOR}  # Some may have left.
     lateness = LatenessReplay(everyone - joining, replica_timeout_ms)
-    finals = set(final_deliveries(events))
+    finals = final_deliveries(events)
     logged: list[TimelineRow] = []
     for _, phase in sorted(phases.items()):
         logged += reaction_rows(list(filter(_is_reaction, phase)), finals)

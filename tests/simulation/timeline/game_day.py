@@ -1,29 +1,46 @@
-"""A seeded game day: two to four faults that overlap or repeat, under two kinds of clients.
+"""A seeded game day (`fault_schedule`), under two kinds of clients.
 
-Real nodes run on the simulator and log their own events. This module adds what the runtime and
-kvctl would record: the faults, the operator's actions, and the rows of a measured client. Another
-client writes to all replicas and reports nothing, like a shell loop of `kvctl put -w all`.
+Real nodes run on the simulator and log their own events, and kvctl's real ledger writes the
+cluster's log. This module adds what the runtime would record of the faults, and the rows of a
+measured client. Another client writes to all replicas and reports nothing, like a shell loop of
+`kvctl put -w all`.
 """
 
 from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import Observation, ProcessStatus
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.engine.operator_events import OPERATOR, OperatorAction
+from kvctl.analysis.happened_before import EventKey, event_key
+from kvctl.cluster.history.ledger import Ledger
+from kvctl.engine.change_request import MembershipChange
+from kvctl.engine.event_parsing import read_event
+from kvctl.engine.operator_events import OPERATOR, NodeCrashed, OperatorAction
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.lateness import Lateness, find_lateness
 from kvctl.processes.client_load import ClientLoad
+from kvctl_node.config import NodeSpec
+from kvctl_node.errors import StoreError
+from kvctl_node.membership.pace import Pace
+from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, NewMember
 from kvctl_node.protocol.client_messages import Failed
-from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
-from tests.support.events import typed_event
+from kvctl_node.protocol.events import KEY_EVENTS, FaultLifted, FaultSet, NodeEvent
+from kvctl_node.protocol.link_fault import LinkFault
+from tests.simulation.timeline.fault_schedule import (
+    CHANGE_KINDS,
+    PROCESS_FAULTS,
+    Fault,
+    draw_faults,
+)
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     cluster_observation,
     no_response,
@@ -33,42 +50,33 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
 SETTLED_S = 14
 """How long after an action the nodes may take to measure its effect."""
 CLIENT_TIMEOUT_S = 5
-_KINDS = ("kill", "pause", "pause", "isolate", "slow node", "slow link", "slow disk", "slow disk")
-_ACTIONS = {
-    "kill": (OperatorAction.KILL, OperatorAction.START),
-    "pause": (OperatorAction.PAUSE, OperatorAction.RESUME),
+_CHANGE_ATTEMPTS = 6
+_TOPICS = {
+    **dict.fromkeys(("member_alive", "member_suspected", "member_down", "member_refuted"), "state"),
+    **dict.fromkeys(("peer_late", "peer_prompt"), "pace"),
+    **dict.fromkeys(("peer_reachable", "peer_unreachable"), "link"),
 }
+"""The kinds of events that can reverse each other within one turn, whose end alone is visible."""
 
 
-class Fault(NamedTuple):
-    id: str
-    kind: str
-    node: str
-    links: tuple[tuple[str, str], ...]
-    delay_ms: int
-    began_s: int
-    ended_s: int | None
+class Cause(NamedTuple):
+    """Something that was done to the cluster, or happened to it."""
+
+    at_ms: int
+    what: str
+    """`inject`, `heal`, `crash`, a kind of change, its outcome, or the verb of an action."""
+    nodes: frozenset[str]
+    fault: Fault | None = None
 
 
-def draw_faults(rng: random.Random, names: list[str]) -> list[Fault]:
-    faults: list[Fault] = []
-    free_s = dict.fromkeys(names, 0)
-    kind, node, count = rng.choice(_KINDS), rng.choice(names), rng.randint(2, 4)
-    for number in range(1, count + 1):
-        kind = kind if rng.random() < 0.4 else rng.choice(_KINDS)
-        node = node if rng.random() < 0.4 else rng.choice(names)
-        began_s, length_s = rng.randint(3, 14), rng.randint(3, 15)
-        is_lasting = rng.random() < 0.4
-        if kind in _ACTIONS:  # A process has one state at a time.
-            began_s = max(began_s, free_s[node] + rng.randint(1, 4))
-            free_s[node], is_lasting = began_s + length_s, is_lasting and number == count
-        peers = [name for name in names if name != node]
-        peers = {"isolate": peers, "slow node": peers, "slow link": [rng.choice(peers)]}.get(kind)
-        links = (*product([node], peers or ()), *product(peers or (), [node]))
-        delay_ms = rng.choice((600, 1200) if links else (600, 1200, 3000))
-        ended_s = None if is_lasting else began_s + length_s
-        faults.append(Fault(f"f{number}", kind, node, links, delay_ms, began_s, ended_s))
-    return faults
+class Observed(NamedTuple):
+    """The true state of a node at the end of the turn in which it logged an event about a peer."""
+
+    belief: str
+    is_reachable: bool
+    is_late: bool
+    hints: Mapping[str, int]
+    """The number of hints for the peer on each running node."""
 
 
 class GameDay(SimulatedCluster):
@@ -81,14 +89,19 @@ class GameDay(SimulatedCluster):
         self.logged: list[NodeEvent] = []
         self.failed_requests: list[tuple[int, int]] = []
         """The end of each second in which the measured client had failures, and their number."""
-        self.actions: list[tuple[int, set[str]]] = []
-        """The time of each action, and the nodes that it affected."""
+        self.causes: list[Cause] = []
+        self.observed: dict[EventKey, Observed] = {}
+        self.unnoticed: dict[str, NodeCrashed] = {}
+        """The crashes that no command has seen yet, by node."""
         self.verdicts: list[Lateness] = []
         """What `kvctl status` would have said in each of the latest seconds without an action."""
         self.view = ClusterView()
         self._counts = Counter[tuple[str, int]]()
         self._unseen: list[Observation] = []
-        self._active: list[Fault] = []
+        self._active: dict[Fault, LinkFault] = {}
+        self._ledger = Ledger()
+        self._latest: dict[tuple[object, ...], EventKey] = {}
+        self._change: Iterator[None] = iter(())
         self._sent_s: dict[int, int] = {}
         super().__init__(self.draw.choice((3, 4, 5)), mode="sloppy", seed=seed, partitions=8)
         self.names = list(self.hosts)
@@ -106,64 +119,145 @@ class GameDay(SimulatedCluster):
             self._send_requests(second)
             self.run_for(second - 0.5 - self.time_s)
             self._act(second)
+            next(self._change, None)
+            if self.draw.random() < 0.15 or second == self.length_s:
+                self._notice_crashes()
             self._send_requests(second)
             self.run_for(second - self.time_s)
             self._publish(second)
-            if self.actions and self.wall_ms - self.actions[-1][0] > 1000 * (SETTLED_S - 5):
+            if self.causes and self.wall_ms - self.causes[-1].at_ms > 1000 * (SETTLED_S - 5):
                 self.verdicts.append(self._status())
             if second in moments_s:
                 self._observe()
                 yield second
 
+    # ------------------------------------------------------------ logs
+
     def on_event(self, name: str, event: NodeEvent) -> None:
-        if event.kind not in KEY_EVENTS:
-            self._log(name, event.kind, event.details())
+        if event.kind in KEY_EVENTS:
+            return
+        self._log(name, event)
         if event.kind == "node_started":
-            for fault in self._active:
-                self._log_fault(fault, "fault_set", [name])
+            for fault in self._active.values():
+                if fault.touches(name) and not fault.hidden:
+                    self._log(name, FaultSet(fault.at(name)))
+        elif event.subject in self.node(name).parts.membership.detector.members:
+            self._observe_reporter(self.logged[-1])
 
-    def _log(self, name: str, kind: str, fields: dict[str, object]) -> None:
+    def _observe_reporter(self, event: NodeEvent) -> None:
+        """Record the true state behind an event, and forget that of any which it supersedes."""
+        self.observed[event_key(event)] = self._state(event.node, event.subject)
+        topic = event.node, event.subject, event.at_ms, _TOPICS.get(event.kind)
+        if topic[-1] and (earlier := self._latest.get(topic)):
+            del self.observed[earlier]
+        self._latest[topic] = event_key(event)
+
+    def _state(self, name: str, peer: str) -> Observed:
+        membership = self.node(name).parts.membership
+        hints = {
+            holder: queue.count
+            for holder in self.running()
+            for queue in self.node(holder).parts.handoff.summary(self.now)
+            if queue.target == peer
+        }
+        return Observed(
+            membership.detector.members[peer].belief.name.lower(),
+            peer in membership.liveness.reachable,
+            membership.liveness.health[peer].pace is not Pace.PROMPT,
+            hints,
+        )
+
+    def _log(self, name: str, *events: NodeEvent) -> None:
         generation = 0 if name == OPERATOR else self.node(name).identity.generation
-        self._counts[name, generation] += 1
-        seq = self._counts[name, generation]
-        self.logged.append(typed_event(self.wall_ms, name, generation, seq, kind, fields))
-        self._unseen.append(self.logged[-1])
+        for event in events:
+            self._counts[name, generation] += 1
+            seq = self._counts[name, generation]
+            stamped = replace(event, at_ms=self.wall_ms, node=name, generation=generation, seq=seq)
+            self.logged.append(read_event(stamped.to_line()))
+            self._unseen.append(self.logged[-1])
 
-    def _log_fault(self, fault: Fault, kind: str, names: list[str]) -> None:
-        fault_kind = {"isolate": "isolate", "slow disk": "disk"}.get(fault.kind, "link")
-        effect = {"isolate": {"drop": True}, "disk": {"disk_delay_ms": fault.delay_ms}}
-        fields = {"fault": fault.id, "fault_kind": fault_kind}
-        fields |= effect.get(fault_kind, {"delay_ms": fault.delay_ms})
-        for name in names:
-            links = [">".join(link) for link in fault.links if name in link]
-            if links or name == fault.node:
-                self._log(name, kind, {**fields, "links": links})
+    def _begin(self, what: str, nodes: Iterable[str], fault: Fault | None = None) -> None:
+        self.run_for(0.002)
+        self.verdicts.clear()
+        self.causes.append(Cause(self.wall_ms, what, frozenset(nodes), fault))
+
+    # ------------------------------------------------------------ faults
 
     def _act(self, second: int) -> None:
         for fault in self.faults:
             if second not in (fault.began_s, fault.ended_s):
                 continue
             is_end = second == fault.ended_s
-            self.run_for(0.002)
-            self.verdicts.clear()
-            logged_before = len(self.logged)
-            if fault.kind in _ACTIONS:
-                action = _ACTIONS[fault.kind][is_end]
-                self._log(OPERATOR, action.value, {"member": fault.node})
-                getattr(self, action.name.lower())(fault.node)
-            else:
-                (self._active.remove if is_end else self._active.append)(fault)
-                self._log_fault(fault, "fault_lifted" if is_end else "fault_set", self.running())
-                self._apply_faults()
-            # A fault that involves only stopped nodes is not logged until one of them starts.
-            affected = {fault.node}.union(*fault.links) if self.logged[logged_before:] else set()
-            self.actions.append((self.wall_ms, affected))
+            if fault.kind in CHANGE_KINDS:
+                self._change = self._change_members(fault)
+            elif fault.kind in PROCESS_FAULTS:
+                (self._revive if is_end else self._halt)(fault)
+            elif is_end:
+                self._lift(fault)
+            elif fault.node in self.names:
+                self._inject(fault)
+
+    def _operate(self, action: OperatorAction, names: Sequence[str]) -> None:
+        if names:
+            self._notice_crashes()
+            self._begin(action.name.lower(), names)
+            self._log(OPERATOR, *map(action.event, names))
+            for name in names if action is not OperatorAction.REMOVE else ():
+                getattr(self, action.name.lower())(name)
+
+    def _halt(self, fault: Fault) -> None:
+        names = [
+            name for name in self.running() if fault.kind == "total crash" or name == fault.node
+        ]
+        if "crash" not in fault.kind:
+            self._operate(OperatorAction[fault.kind.upper()], names)
+        elif names:
+            self._begin("crash", names, fault)
+            for name in names:
+                last_seen_ms = max(event.at_ms for event in self.logged if event.node == name)
+                self.unnoticed[name] = NodeCrashed(name, "", last_seen_ms)
+                self.kill(name)
+
+    def _revive(self, fault: Fault) -> None:
+        names = [name for name in self.names if fault.kind == "total crash" or name == fault.node]
+        if fault.kind == "pause":
+            self._operate(
+                OperatorAction.RESUME, [name for name in names if self.hosts[name].paused]
+            )
+        else:
+            down = [name for name in names if name not in self.running()]
+            self._operate(OperatorAction.START, [n for n in down if not self.hosts[n].retired])
+
+    def _notice_crashes(self) -> None:
+        """Look at the processes, as `kvctl status` does."""
+        crashes = {f"{name} {self.wall_ms}": crash for name, crash in self.unnoticed.items()}
+        self._log(OPERATOR, *self._ledger.notice_crashes(crashes))
+        self.unnoticed.clear()
+
+    def _inject(self, fault: Fault) -> None:
+        self._begin("inject", {fault.node}.union(*fault.links), fault)
+        injected = self._active[fault] = fault.injected(self.wall_ms)
+        self._log(OPERATOR, *self._ledger.inject(injected))
+        for name in () if fault.is_hidden else filter(injected.touches, self.running()):
+            self._log(name, FaultSet(injected.at(name)))
+        self._apply_faults()
+
+    def _lift(self, fault: Fault) -> None:
+        if (injected := self._active.pop(fault, None)) is None:
+            return
+        self._begin("heal", {fault.node}.union(*fault.links), fault)
+        self._log(OPERATOR, *self._ledger.heal(fault.id, [injected]))
+        for name in filter(injected.touches, self.running()):
+            if fault.is_hidden:
+                self._log(name, FaultSet(injected.at(name)))
+            self._log(name, FaultLifted(fault=fault.id, fault_kind=injected.kind, by="command"))
+        self._apply_faults()
 
     def _apply_faults(self) -> None:
         delays_ms = Counter[object]()
         self.heal()
         for fault in self._active:
-            if fault.kind == "isolate":
+            if fault.cuts:
                 self.cut.update(fault.links)
             else:
                 delays_ms.update(dict.fromkeys(fault.links or [fault.node], fault.delay_ms))
@@ -171,6 +265,84 @@ class GameDay(SimulatedCluster):
             self.network.quality[link] = LinkQuality(delay_s=delays_ms[link] / 1000)
         for name, host in self.hosts.items():
             host.storage.commit_delay_s = delays_ms[name] / 1000
+
+    # ------------------------------------------------------------ membership changes
+
+    def _change_members(self, fault: Fault) -> Iterator[None]:
+        """Take one step of a change in each second, as `kvctl node` would."""
+        leaving = () if fault.kind == "add" else (fault.node,)
+        joining = () if fault.kind == "remove" else (f"n{len(self.names) + 1}",)
+        if is_lost := fault.kind == "replace":
+            self._operate(OperatorAction.KILL, [name for name in leaving if name in self.running()])
+            self.hosts[fault.node].retired = True
+            yield
+        change = MembershipChange(tuple(map(NodeSpec, joining)), leaving, gives_up=is_lost)
+        self._begin(fault.kind, (*joining, *leaving), fault)
+        self._log(OPERATOR, *self._ledger.request_change(change, "kvctl node"))
+        added = list(map(self._start_joiner, joining))
+        for _ in range(_CHANGE_ATTEMPTS):
+            if (epoch := self._propose(added, change)) is not None:
+                break
+            yield
+        else:
+            self._begin("failed", joining)
+            self._log(OPERATOR, *self._ledger.end_change("failed"))
+            self._discard(joining)
+            return
+        while (newest := self._stable_topology(after=epoch)) is None:
+            yield
+        is_complete = newest.members.keys() == set(self.names) - set(leaving)
+        self._begin("completed" if is_complete else "rolled back", ())
+        self._log(OPERATOR, *self._ledger.settle_change(newest.capacities, is_partway=False))
+        self._discard([name for name in self.names if name not in newest.members])
+
+    def _start_joiner(self, name: str) -> NewMember:
+        self._begin("start", [name])
+        self._log(OPERATOR, OperatorAction.START.event(name))
+        self._set_names([*self.names, name])
+        return self.add_host(name)
+
+    def _prompt_nodes(self) -> list[str]:
+        """Return the nodes that answer a command at once, so that no second is skipped."""
+        hosts = (self.hosts[name] for name in self._responding())
+        return [
+            host.name for host in hosts if not (host.is_committing or host.storage.commit_delay_s)
+        ]
+
+    def _propose(self, added: Sequence[NewMember], change: MembershipChange) -> int | None:
+        """Return the epoch of the plan if a member has proposed the change."""
+        changing = {*change.leaving, *(member.name for member in added)}
+        via = next((name for name in self._prompt_nodes() if name not in changing), None)
+        if via is None:
+            return None
+        try:
+            if not set(change.lost) <= set(self.command(via, CHANGES).lost):
+                self.command(via, LOST, names=change.lost)
+                return None
+            return self.change_members(via, add=added, remove=change.leaving).epoch
+        except StoreError:
+            return None
+
+    def _stable_topology(self, *, after: int) -> ChangesAnswer | None:
+        answers = [self.command(name, CHANGES) for name in self._prompt_nodes()]
+        newest = max(answers, key=lambda answer: answer.epoch, default=None)
+        return newest if newest and newest.epoch > after and not newest.pending else None
+
+    def _discard(self, names: Sequence[str]) -> None:
+        for name in names:
+            self._operate(OperatorAction.KILL, [name] if name in self.running() else [])
+            self.hosts[name].retired = True
+            for fault in [item for item in self._active if item.node == name and not item.links]:
+                self._begin("removal", [name], fault)
+                self._log(OPERATOR, *self._ledger.end_with_node([self._active.pop(fault)]))
+            self._operate(OperatorAction.REMOVE, [name])
+            self._set_names([other for other in self.names if other != name])
+
+    def _set_names(self, names: list[str]) -> None:
+        self.names = names
+        self._unseen.append(cluster_observation(tuple(names), at_ms=self.wall_ms))
+
+    # ------------------------------------------------------------ clients and observers
 
     def _send_requests(self, second: int) -> None:
         key, via = f"k{self.draw.randrange(1000)}", self.draw.choice(self.running() or self.names)
@@ -215,8 +387,8 @@ class GameDay(SimulatedCluster):
         return find_lateness(snapshots, self.config.timing.replica_timeout_ms)
 
     def _observe(self) -> None:
-        for name, host in self.hosts.items():
-            process = ProcessStatus.PAUSED if host.paused else ProcessStatus.DEAD
+        for name in self.names:
+            process = ProcessStatus.PAUSED if self.hosts[name].paused else ProcessStatus.DEAD
             self._unseen.append(
                 node_response(name, self.wall_ms)
                 if name in self._responding()

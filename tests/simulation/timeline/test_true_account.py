@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from itertools import product
 
 import pytest
 
 from kvctl.analysis.diagrams.space_time import TimelineEntry, TimelineRow
-from kvctl.analysis.event_format import liveness_subject
 from kvctl.analysis.happened_before import event_key, sort_causally
+from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
 from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.health.lateness import Lateness
 from tests.simulation.timeline.game_day import GameDay
+from tests.simulation.timeline.row_truth import check_causes, check_hidden_faults, check_reporters
 
 SEEDS, SEEDS_PER_TEST = 500, 10
 DURATION = r"(\d[\d.]*(?:ms|s|m)(?: ?\d+s)?)"
@@ -66,33 +66,29 @@ def check_counts(day: GameDay, second: int, lines: Sequence[tuple[str, int | Non
             assert not any(re.search(", ongoing|in the last", text) for text, _ in own)
 
 
-def check_row(day: GameDay, row: TimelineRow) -> None:
+def check_row(day: GameDay, row: TimelineRow, actions: Sequence[TimelineRow]) -> None:
     times_ms = [event.at_ms for event in row.events]
     first_ms, last_ms = min(times_ms), max(times_ms)
-    about = ("member", "peer", "target")
-    nodes = {event.details().get(name) for event in row.events for name in about}
-    nodes |= {event.node for event in row.events}
-    for at_ms, affected in day.actions:
-        is_folded = first_ms < at_ms < last_ms and nodes & affected
-        assert not is_folded, f"folds across an action: {row.text}"
+    folded = [action.text for action in actions if first_ms < action.at_ms <= last_ms]
+    assert not folded, f"folds across {folded}: {row.text}"
     stated = re.search(rf"within {DURATION}", row.text)
     assert row.at_ms == first_ms, f"misdated: {row.text}"
     assert abs(last_ms - first_ms - (to_ms(stated[1]) if stated else 0)) < 1000, row.text
-    if down := re.match(r"(\S+) (?:is|are) down  \(reported by ([\w,]+)", row.text):
-        reports = {(liveness_subject(item), item.node) for item in row.events}
-        claimed = product(down[1].split(","), down[2].split(","))
-        assert {pair for pair in claimed if len(set(pair)) == 2} == reports, row.text
     if hints := re.search(r"(?:stored|delivered|caught up on) ([\d,]+) hints?", row.text):
-        assert int(hints[1].replace(",", "")) == sum(item.details()["count"] for item in row.events)
+        assert int(hints[1].replace(",", "")) == sum(item.count for item in row.events)
 
 
 def check_rows(day: GameDay, second: int, rows: Sequence[TimelineEntry]) -> None:
     logged = [row for row in rows if isinstance(row, TimelineRow)]
     shown = {event_key(event) for row in logged for event in row.events}
     assert shown == set(map(event_key, day.logged)), "every event is in a row"
+    actions = [row for row in logged if row.anchor.kind in INTERVENTION_KINDS and not row.is_minor]
+    check_causes(day, actions)
+    check_hidden_faults(day, logged)
     for row in logged:
-        if row.anchor.kind != "requests_failed":
-            check_row(day, row)
+        check_reporters(day, row)
+        if row.anchor.kind not in (*INTERVENTION_KINDS, "requests_failed"):
+            check_row(day, row, actions)
     check_counts(day, second, [(row.text, row.at_ms) for row in rows])
 
 

@@ -115,7 +115,7 @@ def test_a_restart_discards_the_measurements() -> None:
     reports = Reports()
     reports.add("n2", 0, "node_started")
     reports.late(3, AROUND_N2).add("n2", 20, "node_started")
-    assert reports.rows() == [(3, LATE_N2), (20, "n2 is no longer reported late  (reported by n2)")]
+    assert reports.rows() == [(3, LATE_N2), (20, "n2 is no longer reported late")]
 
 
 def test_the_rows_of_a_late_node_have_it_as_their_subject() -> None:
