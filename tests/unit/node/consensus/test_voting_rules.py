@@ -175,4 +175,4 @@ def test_other_topology_at_the_same_epoch_is_reported_as_a_fork(voter, epoch, is
     status, events = voter.consensus.status(), voter.parts.outbox.events
     for message in (status, replace(status, epoch=epoch, hash=b"another history")):
         voter.consensus.on_map_status("b", message, voter.now)
-    assert str(events).count("map_differs") == is_reported
+    assert [event.kind for event in events].count("map_differs") == is_reported
