@@ -205,7 +205,7 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
 def _exit_report(run: Invocation, cluster: str) -> ExitReport:
     """Return the report for a cluster's name or URL. `cluster` is "" for a replay."""
     is_local = cluster and "://" not in cluster
-    folder = cluster_directory(cluster).path / "dashboard-warnings" if is_local else None
+    folder = cluster_directory(cluster).dashboard_warnings if is_local else None
     return ExitReport(run.out, folder)
 
 

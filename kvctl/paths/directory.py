@@ -46,7 +46,7 @@ _KVCTL_ENTRIES = frozenset(
     | {"autoscale.json", "gateway.json", "gateway.off.json", "gateway.password", "engine"}
     | {"http-gateway.json", "http-gateway.off.json", "http-gateway.token"}
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
-    | {REMOVALS_FILE, WATCHES_FOLDER, "durability-chosen", "history"}
+    | {REMOVALS_FILE, WATCHES_FOLDER, "durability-chosen", "history", "dashboard-warnings"}
 )
 _KVCTL_ENTRY_PREFIXES = (
     ".cluster.json.",
@@ -101,6 +101,8 @@ class ClusterDirectory:
         """The directory for the rest of the cluster's history, such as removed nodes' events."""
         self.client_load_path = path / "client-load.jsonl"
         """The log of the requests of `kvctl bench` and of the dashboard's background traffic."""
+        self.dashboard_warnings = path / "dashboard-warnings"
+        """The directory of the warnings that a dashboard leaves for the next one."""
 
     def node(self, name: str) -> Path:
         """Return a node's data directory."""

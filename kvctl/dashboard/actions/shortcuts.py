@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
@@ -93,7 +94,7 @@ class Shortcuts:
     def plan_partition(self) -> None:
         """Open the partition planner. A read-only dashboard can still preview the effects."""
         if not self._actions.refuse(["partition"]):
-            self._plan_fault(PartitionDialog)
+            self._plan_fault(partial(PartitionDialog, can_apply=not self._actions.is_read_only))
 
     async def plan_link_fault(self) -> None:
         """Open the form that adds latency or loss, and wait until it can receive typed text."""
@@ -104,7 +105,7 @@ class Shortcuts:
         elif (mounted := self._plan_fault(LinkDialog)) is not None:
             await mounted
 
-    def _plan_fault(self, dialog_class: type[PartitionDialog | LinkDialog]) -> AwaitMount | None:
+    def _plan_fault(self, create: Callable[..., PartitionDialog | LinkDialog]) -> AwaitMount | None:
         if not self._monitor.view.nodes:
             self._status.show("no nodes have been discovered yet", DIM)
             return None
@@ -117,7 +118,7 @@ class Shortcuts:
                     )
                 self.submit_command(*words)
 
-        dialog = dialog_class(
+        dialog = create(
             lambda: self._monitor.view,
             self._navigator.page.selected_node,
             shell=self._status.shell,

@@ -64,7 +64,12 @@ class PartitionDialog(Dialog[Sequence[str]]):
     ]
 
     def __init__(
-        self, view: Callable[[], ClusterView], node: str = "", *, shell: ShellCommands
+        self,
+        view: Callable[[], ClusterView],
+        node: str = "",
+        *,
+        shell: ShellCommands,
+        can_apply: bool = True,
     ) -> None:
         """Create the dialog with the cursor on `node`. It suggests a split unless links are cut.
 
@@ -73,6 +78,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         super().__init__()
         self._view = view
         self._shell = shell
+        self._can_apply = can_apply
         names = tuple(view().nodes)
         self.pane = PlanPane()
         plan = suggested_plan(names, view().data_centers)
@@ -100,7 +106,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         shows_links = self.pane.shows_links
         self.query_one("#title", WrappedText).show(_LINKS_HELP if shows_links else _SIDES_HELP)
         keys = [
-            ("enter", "apply"),
+            *([("enter", "apply")] if self._can_apply else []),
             ("escape", "cancel"),
             ("tab", "sides" if shows_links else "links"),
         ]
@@ -162,6 +168,10 @@ class PartitionDialog(Dialog[Sequence[str]]):
         if len(outlook.sides) > SIDES_SHOWN_MAX:
             lines.append(
                 Text(f"and {pluralize(len(outlook.sides) - SIDES_SHOWN_MAX, 'more group')}", DIM)
+            )
+        if links and len(sides) > 1 and any(not side.no_writes for side in sides):
+            lines.append(
+                Text("A put may time out until the nodes have detected the partition.", DIM)
             )
         if not outlook.sides:
             lines.append(Text("no nodes are responding", BAD))

@@ -15,7 +15,6 @@ because it refers to screen positions, whose rows can change at any time.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from itertools import accumulate, pairwise, zip_longest
@@ -35,15 +34,13 @@ from textual.strip import Strip
 
 from kvctl.dashboard.widgets.glyphs import BLURRED_CURSOR, CURSOR, DIM
 from kvctl.dashboard.widgets.key_hints import link_advice
+from kvctl.dashboard.widgets.whole_numbers import NUMBER_LENGTH_MAX, kept_length
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.width import MARKS_MAX, cell_width, fit_to_width, stabilize_width, truncate
+from kvctl.text.width import MARKS_MAX, cell_width, fit_to_width, stabilize_width
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""
 _CUT_MARK = "~"
-_NUMBER = re.compile(r"(?<![^\s(=])\d[\d.,]{0,12}(?<=\d)[a-zA-Z%]{0,3}(?![^\s),;])")
-"""A quantity with its unit, as opposed to the digits of a key, a hash or a long stored value."""
-_NUMBER_LENGTH_MAX = 16
 _DOUBLE_CLICK = 2
 _LEFT_BUTTON, _RIGHT_BUTTON = 1, 3
 _HEADER_STYLE = Style(bold=True)
@@ -454,7 +451,7 @@ class FixedTable(ScrollView, can_focus=True):
                 continue
             style = Style.parse(cell.style) + overlay if cell.style else overlay
             # Truncate long text before the expensive escaping, leaving room for combining marks.
-            prefix = cell.text[: (width + 1) * (1 + MARKS_MAX) + _NUMBER_LENGTH_MAX]
+            prefix = cell.text[: (width + 1) * (1 + MARKS_MAX) + NUMBER_LENGTH_MAX]
             segments.append(Segment(_fit(prefix, width, column.right, cell.separator), style))
             if gap > 1:
                 segments.append(Segment(" ", overlay))
@@ -470,8 +467,5 @@ def _fit(text: str, width: int, right: bool, separator: str) -> str:
     """Fit text to its column and append the separator. Cached because cells rarely change."""
     text = stabilize_width(text)
     if cell_width(text) > width:
-        end = len(truncate(text, width)) - len(_CUT_MARK)
-        numbers = (number.span() for number in _NUMBER.finditer(text))
-        end = next((start for start, stop in numbers if start < end < stop), end)
-        text = text[:end] + _CUT_MARK
+        text = text[: kept_length(text, width)] + _CUT_MARK
     return fit_to_width(text, width, right=right) + separator

@@ -92,10 +92,11 @@ def _freshness_text(context: RenderContext) -> Text:
         return Text(f"STALE{age}", ALARM)
     nodes = context.view.nodes.values()
     responded_ms = max((node.responded_ms for node in nodes), default=0)
-    if responded_ms and context.kind is FeedKind.LIVE and not any(node.answers for node in nodes):
+    is_polled = responded_ms or (nodes and context.view.is_complete)
+    if is_polled and context.kind is FeedKind.LIVE and not any(node.answers for node in nodes):
         is_stopped = all(condition is Condition.DOWN for condition in context.conditions.values())
-        age = format_age(max(0, context.now_ms - responded_ms))
-        return Text(f"{'STOPPED' if is_stopped else 'NO RESPONSE'} {age}", ALARM)
+        age = f" {format_age(max(0, context.now_ms - responded_ms))}" if responded_ms else ""
+        return Text(f"{'STOPPED' if is_stopped else 'NO RESPONSE'}{age}", ALARM)
     if context.kind is FeedKind.REPLAY:
         return Text(f"REPLAY {context.replay}".rstrip(), "bold reverse")
     return Text("LIVE", f"bold {OK}")

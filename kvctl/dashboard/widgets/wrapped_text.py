@@ -9,11 +9,14 @@ from __future__ import annotations
 
 from rich.style import Style
 from rich.text import Span, Text
+from textual.app import RenderResult
 from textual.geometry import Size
 from textual.widget import Widget
 from textual.widgets import Static
 
-from kvctl.text.width import stabilize_width
+from kvctl.dashboard.widgets.glyphs import ELLIPSIS
+from kvctl.dashboard.widgets.whole_numbers import kept_length
+from kvctl.text.width import cell_width, stabilize_width
 
 
 def escape_line(line: Text) -> Text:
@@ -75,6 +78,18 @@ class TextPane(WrappedText):
     def show(self, *lines: str | Text, layout: bool = False) -> None:
         """Display `lines` if they have changed, without a new layout by default."""
         super().show(*lines, layout=layout)
+
+    def render(self) -> RenderResult:
+        """Cut a long line before a number, where Textual would cut through it."""
+        width = self.size.width
+        rows = self.plain.split("\n")
+        if not any(0 < width < cell_width(row) for row in rows):
+            return super().render()
+        lines = self._displayed.split(allow_blank=True)
+        return Text("\n", end="").join(
+            line[: kept_length(line.plain, width)] + ELLIPSIS if line.cell_len > width else line
+            for line in lines
+        )
 
 
 def _join_lines(lines: tuple[str | Text, ...]) -> Text:

@@ -77,6 +77,8 @@ def test_a_refusal_says_how_to_get_a_writable_dashboard(is_web: bool, command: s
     async def scenario(dashboard: Dashboard) -> None:
         for key in ("K", "x"):  # A writable dashboard answers the second with "press X".
             await dashboard.play((":get a", None, "a: hello"), (key, None, f"`{command}`"))
+        await dashboard.press("X")
+        assert "escape cancel" in dashboard.text and "enter apply" not in dashboard.text
 
     with mock.patch.object(KvctlApp, "is_web", is_web):
         run_dashboard(scenario, *busy_cluster(), read_only=True)

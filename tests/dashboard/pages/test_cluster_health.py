@@ -120,3 +120,12 @@ def test_the_heartbeat_pulses_until_a_node_dies_and_is_flat_afterward() -> None:
     dead, alive = (row.cells[4].text for row in rows[1:3])
     assert alive in "___/\\" * 3 and len(alive) == 10
     assert dead == "─" * 10
+
+
+def test_a_cluster_that_stopped_before_the_dashboard_opened_is_not_live() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        assert dashboard.header.startswith("LIVE") and "polling nodes" in dashboard.header
+        await dashboard.observe(*(no_response(name, NOW_MS) for name in NAMES))
+        assert re.match("STOPPED +[│a-z]", dashboard.header)
+
+    run_dashboard(scenario, cluster_observation())

@@ -105,7 +105,10 @@ def _cut_lines(pane: WrappedText, reader: _ScreenReader) -> Iterator[tuple[str, 
     for y, line in enumerate(pane.plain.split("\n"), content.y):
         shown = reader.read(Region(content.x, y, content.width, 1).intersection(visible))
         intended = line.strip()
-        if shown and intended.startswith(shown):
+        if shown and shown[-1] in _MARKS and shown != intended:
+            if _ends_inside_a_quantity(intended, shown):
+                yield intended, shown
+        elif shown and intended.startswith(shown):
             numbers = _NUMBER.finditer(intended)
             if any(number.start() < len(shown) < number.end() for number in numbers):
                 yield intended, shown

@@ -6,6 +6,7 @@ import pytest
 
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.node_rows import format_count
+from kvctl.dashboard.widgets.wrapped_text import TextPane
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard, shown_in
 from tests.dashboard.search.cut_numbers import cut_numbers, every_moment, every_width
 from tests.dashboard.search.session import Case, check, run_steps
@@ -53,6 +54,18 @@ def test_a_drained_queue_shows_its_whole_peak(peak: int) -> None:
         assert f"peak {format_count(peak)}" in dashboard.text
 
     run_dashboard(scenario, *all_up(), full, size=(80, 24))
+
+
+def test_a_line_of_text_drops_a_number_that_it_would_cut() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        pane = TextPane()
+        await dashboard.app.query_one("#bottom").mount(pane)
+        for padding, ending in ((66, " 1,239 pending"), (73, " 1,239…"), (74, "x …"), (78, "x …")):
+            pane.show(f"{'x' * padding} 1,239 pending")
+            await dashboard.settle()
+            assert dashboard.lines[-1].endswith(ending)
+
+    run_dashboard(scenario, *all_up(), size=(80, 24))
 
 
 @pytest.mark.ci
