@@ -24,6 +24,7 @@ from kvctl.dashboard.web.origin_policy import (
     rewrite_page,
     security_headers,
 )
+from kvctl.paths.process_info import process_arguments
 from kvctl_node.errors import StoreError
 
 SHUTDOWN_S = 1.0
@@ -70,7 +71,7 @@ class GuardedServer(Server):
         tabs = []
         for child in psutil.Process().children():
             with suppress(psutil.NoSuchProcess):
-                if child.cmdline()[1:] == self._arguments:
+                if process_arguments(child)[1:] == self._arguments:
                     tabs.append(child)
         return tabs
 
