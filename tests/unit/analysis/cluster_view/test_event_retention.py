@@ -16,6 +16,7 @@ from kvctl.dashboard.feeds.event_reader import EventReader
 from kvctl.dashboard.feeds.recorder import EVENTS_PER_S_MAX, FeedRecorder
 from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.former_logs import keep_events
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
@@ -43,6 +44,29 @@ def test_a_dashboard_that_opens_afterward_reads_the_same_rows(tmp_path: Path) ->
         reader.follow(paths)
         backlog = reader.read({})
     assert len(backlog) < EVENTS_MAX and rows(backlog) == rows(events)
+
+
+def test_a_dashboard_reads_the_events_of_removed_nodes_once(tmp_path: Path) -> None:
+    history, directory = History(), ClusterDirectory(tmp_path)
+
+    def log(name: str) -> None:
+        history.add(name, len(history.events), "rebuild_finished")
+        directory.node(name).mkdir(parents=True, exist_ok=True)
+        with (directory.node(name) / EVENT_FILE).open("ab") as file:
+            file.write(history.events[-1].to_line() + b"\n")
+
+    for name in ("old", "old", "leaving"):
+        log(name)
+        keep_events(directory, "old")
+    with closing(EventReader(directory)) as reader:
+        reader.follow(["leaving"])
+        events = reader.read({})
+        log("leaving")
+        keep_events(directory, "leaving")
+        reader.follow([])
+        events += [*reader.read({}), *reader.read({})]
+    assert events == history.events and not reader.was_reset
+    assert list(fold(reduce, (*all_up(), *events, *events), ClusterView()).events) == events
 
 
 def test_separate_periods_are_dropped_rather_than_merged() -> None:

@@ -13,7 +13,7 @@ from kvctl.cluster.membership.finalize import finalize_change, removable_nodes
 from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ContradictionError, WaitTimeoutError
-from kvctl_node.config import QuorumConfig
+from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
@@ -204,6 +204,35 @@ def test_the_finalizer_waits_while_a_joining_node_may_still_become_a_member(resp
     assert (cluster.discarded, len(locks)) == ({}, responses == answers("n1 n2"))
 
 
+@pytest.mark.parametrize(
+    ("fields", "ending"),
+    [
+        ({"capacities": {"n1": 2.0, "n4": 1.0}}, ["completed"]),
+        ({"capacities": {"n1": 1.0, "n4": 1.0}}, ["rolled back"]),
+        ({"capacities": {"n1": 2.0}}, ["rolled back"]),
+        ({"capacities": {"n1": 2.0, "n2": 1.0, "n4": 1.0}, "shares": PARTWAY}, ["stopped"]),
+        ({"pending": True}, []),
+        ({"epoch": 4}, []),
+    ],
+)
+def test_the_history_gets_the_outcome_of_a_change_once(fields, ending):
+    cluster = ScriptedCluster(answers(**{"epoch": 6} | fields))
+    cluster.run = replace(cluster.run, change=RECORD)
+    cluster.ledger.request_change(
+        MembershipChange((NodeSpec("n4"),), ("n2",), capacities={"n1": 2.0}), "test"
+    )
+    finalize_change(cluster)
+    finalize_change(cluster)
+    assert cluster.history == ending
+
+
+def test_a_change_that_was_never_decided_has_failed_by_the_next_request():
+    cluster = ScriptedCluster(answers())
+    for _ in range(2):
+        cluster.record_history(lambda ledger: ledger.request_change(MembershipChange(), "test"))
+    assert cluster.history == ["change_requested", "failed", "change_requested"]
+
+
 def cancel_step(cluster, timeout_s=1):
     roll_back(cluster, cluster.admin(), timeout_s=timeout_s)
 
@@ -239,6 +268,7 @@ def test_a_rollback_is_requested_again_only_if_the_request_has_been_lost(later, 
     cluster.at(0.01, later)
     with pytest.raises(WaitTimeoutError, match="rollback within 1 s") as caught:
         cancel_step(cluster)
+    assert cluster.history == ["change_canceled"]
     assert suggested(caught.value.hint) == ["kvctl node changes"]
     assert len(cluster.sent(CANCEL)) == requests
 
