@@ -24,6 +24,7 @@ from kvctl.engine.operator_events import (
     NodeCrashed,
     OperatorAction,
     OperatorPaused,
+    OperatorStopped,
 )
 from kvctl_node.protocol.events import FaultLifted, NodeEvent, NodeStarted, WasStalled
 
@@ -93,6 +94,8 @@ class _Pairing:
         self._faults: dict[str, Cause] = {}
         self._outages: dict[str, Cause] = {}
         self._change: Cause | None = None
+        self._changed_ms = math.inf
+        """When the latest membership change ended."""
         self._shutdown: Cause | None = None
 
     def add(self, action: Action) -> None:
@@ -108,7 +111,7 @@ class _Pairing:
                 self._change = self._begin(action)
             case ChangeEnded() if self._change:
                 self._change.endings.append(Ending(at_ms, first.outcome))
-                self._change = None
+                self._change, self._changed_ms = None, at_ms
             case FaultLifted() if first.fault in self._faults:
                 verb = _FAULT_ENDINGS.get(first.by, "healed")
                 self._faults.pop(first.fault).endings.append(Ending(at_ms, verb))
@@ -132,9 +135,20 @@ class _Pairing:
         else:
             self.end_unrecorded(action.at_ms, names)
             self._end_outages(names, action.at_ms, operation.past_tense if operation else "crashed")
-            is_part_of_shutdown = self._shutdown and operation is OperatorAction.STOP
-            if operation is not OperatorAction.REMOVE and not is_part_of_shutdown:
+            if operation is OperatorAction.REMOVE:
+                self.causes = [cause for cause in self.causes if not self._is_retirement(cause)]
+            elif not (self._shutdown and operation is OperatorAction.STOP):
                 self._outages |= dict.fromkeys(names, self._begin(action, names))
+
+    def _is_retirement(self, cause: Cause) -> bool:
+        """Return whether a stop was only the last step in the removal of its nodes."""
+        is_stop = isinstance(cause.action.events[0], OperatorStopped)
+        is_removed = all(
+            ending.verb == OperatorAction.REMOVE.past_tense for ending in cause.endings
+        )
+        return (
+            is_stop and is_removed and not cause.is_in_force() and cause.at_ms >= self._changed_ms
+        )
 
     def _begin(
         self, action: Action, nodes: tuple[str, ...] = (), *, is_lasting: bool = True

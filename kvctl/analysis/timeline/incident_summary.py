@@ -35,7 +35,7 @@ from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.interventions import change_label
 from kvctl.engine.operator_events import ActionEvent, ChangeRequested, NodeCrashed
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.node_names import describe_state, format_names
+from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 
 LABEL_WIDTH = 11
@@ -182,7 +182,8 @@ def _describe_state(cause: Cause, at_ms: float = math.inf) -> str:
     if cause.is_shutdown:
         return "the cluster is down"
     if cause.nodes:
-        return describe_state(cause.remaining_nodes(at_ms), _STATES.get(first.kind, "down"))
+        names, state = cause.remaining_nodes(at_ms), _STATES.get(first.kind, "down")
+        return f"{format_names(names)} {'is' if len(names) == 1 else 'are'} {state}"
     return change_label(first) if isinstance(first, ChangeRequested) else _name_cause(cause)
 
 

@@ -56,6 +56,8 @@ def draw_faults(rng: random.Random, names: list[str]) -> list[Fault]:
         kind = kind if rng.random() < 0.4 else rng.choice(_KINDS)
         node = node if rng.random() < 0.4 else rng.choice(names)
         began_s, length_s = rng.randint(3, 14), rng.randint(3, 15)
+        if number == count and length_s % 3 == 0:
+            began_s += 28  # This is often a separate incident.
         is_lasting = rng.random() < 0.4
         if kind in PROCESS_FAULTS:  # A process has one state at a time.
             affected = names if kind == "total crash" else [node]

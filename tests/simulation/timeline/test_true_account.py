@@ -1,4 +1,4 @@
-"""The invariants of the timeline's rows, over seeded game days.
+"""The invariants of the timeline's rows and summaries, over seeded game days.
 
 The checks read the sentences as a user would, and compare them with what happened in the run.
 """
@@ -17,6 +17,7 @@ from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.health.lateness import Lateness
 from tests.simulation.timeline.game_day import GameDay
 from tests.simulation.timeline.row_truth import check_causes, check_hidden_faults, check_reporters
+from tests.simulation.timeline.summary_truth import check_summaries
 
 SEEDS, SEEDS_PER_TEST = 500, 10
 DURATION = r"(\d[\d.]*(?:ms|s|m)(?: ?\d+s)?)"
@@ -142,6 +143,7 @@ def check_game_day(seed: int) -> bool:
         )
         try:
             check_rows(day, second, rows)
+            check_summaries(day, rows)
             has_compared |= check_lateness(day, rows)
         except AssertionError as error:
             error.add_note("\n".join(map(str, (f"seed {seed} at {second}s", *day.faults))))

@@ -386,3 +386,22 @@ def test_each_failure_and_each_cause_is_in_exactly_one_incident(seed: int) -> No
     assert sum(len(item.incident.causes) for item in found) == causes
     samples = [sample.at_ms for item in found for _, sample in item.incident.samples]
     assert len(samples) == len(set(samples))
+
+
+@pytest.mark.parametrize(("stopped_s", "is_cause"), [(1, True), (3, False)])
+def test_the_stop_that_completes_a_removal_is_no_cause(stopped_s: int, is_cause: bool) -> None:
+    history = History()
+    history.add(OPERATOR, 2, "change_requested", leaving=["n2"], requested_by="dashboard")
+    history.add(OPERATOR, 3, "change_ended", outcome="completed")
+    history.act(STOP, stopped_s, "n2")
+    history.act(STOP, 4, "n1")
+    history.act(START, 5, "n1")
+    history.act(STOP, 6, "n3")
+    history.act(OperatorAction.REMOVE, 7, "n2")
+    [text] = map(" ".join, blocks(history))
+    assert ("stopped n2, removed after 6s" in text, "stopped n2" in text) == (is_cause, is_cause)
+    assert (
+        "dashboard), completed after 1s" in text
+        and "stopped n1" in text
+        and "n3 is stopped" in text
+    )

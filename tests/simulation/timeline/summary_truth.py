@@ -1,0 +1,223 @@
+"""Checks of the incidents' summaries, read as a user would, against what happened in a game day."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import pairwise, product
+from operator import attrgetter
+
+from kvctl.analysis.diagrams.space_time import TimelineEntry
+from kvctl.analysis.event_format import of_type
+from kvctl.analysis.happened_before import sort_causally
+from kvctl.analysis.timeline.incident_recovery import Leftovers
+from kvctl.analysis.timeline.incident_summary import Summary, summarize
+from kvctl.analysis.timeline.incidents import find_incidents
+from kvctl.dashboard.feeds.base import FeedKind
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.load_headline import load_headlines
+from kvctl_node.protocol.events import HintDelivered, MemberDown, MemberSuspected, RequestsFailed
+from tests.simulation.timeline.fault_schedule import CHANGE_KINDS
+from tests.simulation.timeline.game_day import Cause, GameDay
+
+QUIET_MS = 10_000
+NAMES = r"(n\d(?:,n\d)*)"
+_PROLONGING_KINDS = ("hint_delivered", "copies_brought_home", "rebuild_finished", "gain_finished")
+
+
+def check_summaries(day: GameDay, rows: Sequence[TimelineEntry]) -> None:
+    """Check the summaries and the load page's headlines at the current moment."""
+    events = sort_causally(day.view.events)
+    incidents = find_incidents(events, day.view.client_runs.values(), day.wall_ms)
+    summaries = [summarize(incident, rows, Leftovers(events)) for incident in incidents]
+    try:
+        check_causes(day, summaries)
+        check_in_force(day, summaries)
+        check_totals(day, summaries)
+        if not day.unnoticed:
+            check_boundaries(day, summaries)
+        for summary in summaries:
+            check_figures(day, summary, summaries)
+            check_detection(day, summary)
+    except AssertionError as error:
+        error.add_note("\n".join(line for summary in summaries for line in summary.lines()))
+        raise
+
+
+def texts(summary: Summary, label: str) -> list[str]:
+    return [text for name, text in summary.facts() if name == label]
+
+
+def number(pattern: str, text: str) -> int:
+    found = re.search(pattern.replace("#", r"(none|[\d,]+)"), text)
+    return int(found[1].replace(",", "").replace("none", "0")) if found else 0
+
+
+def is_within(summary: Summary, at_ms: int, *, slack_ms: int = 0) -> bool:
+    periods = summary.incident.periods
+    return any(began_ms <= at_ms <= ended_ms + slack_ms for began_ms, ended_ms in periods)
+
+
+def story(summary: Summary) -> list[str]:
+    later = (text.partition(": ")[2] for text in texts(summary, "then"))
+    return [summary.heading.split("  ", 2)[2], *later]
+
+
+def check_causes(day: GameDay, summaries: Sequence[Summary]) -> None:
+    """Each cause is told once, in the incident of its time, with its true end."""
+    told = [(text, summary) for summary in summaries for text in story(summary)]
+    for cause in day.causes:
+        if cause.fault and cause.what in ("inject", *CHANGE_KINDS):
+            pattern = (
+                rf"\({cause.fault.id}\b[^)]*\)(,|$)" if cause.what == "inject" else "requested"
+            )
+            [(text, summary)] = [item for item in told if re.search(pattern, item[0])]
+            assert is_within(summary, cause.at_ms), f"misplaced: {text}"
+            check_ending(day, cause, text)
+    claimed = Counter[tuple[str, str]]()
+    for summary in summaries:
+        for cause in filter(attrgetter("nodes"), summary.incident.causes):
+            claimed.update((cause.action.events[0].kind, name) for name in cause.nodes)
+            pattern = rf"(killed |paused |^){','.join(sorted(cause.nodes))}\b"
+            assert any(re.match(pattern, text) for text in story(summary)), pattern
+    kinds = {"kill": "operator_killed", "pause": "operator_paused", "crash": "node_crashed"}
+    true = Counter(
+        (kinds[item.what], name) for item in day.causes if item.what in kinds for name in item.nodes
+    )
+    true -= Counter(("node_crashed", name) for name in day.unnoticed)
+    assert claimed == true, "each outage is a cause"
+
+
+def check_ending(day: GameDay, cause: Cause, text: str) -> None:
+    fault, later = cause.fault, [item for item in day.causes if item.at_ms > cause.at_ms]
+    if cause.what == "inject":
+        endings = [item for item in later if item.fault == fault]
+        is_hidden = fault.is_hidden and not endings
+        assert (text == f"hidden fault ({fault.id})") == is_hidden, text
+        assert is_hidden or fault.node in text, text
+    else:
+        endings = [item for item in later if item.what in ("completed", "rolled back", "failed")]
+        assert set(re.findall(r"n\d", text)) == cause.nodes, text
+    stated = re.search(r", ([a-z ]+) after (?:(\d+)s)?", text)
+    assert bool(stated) == bool(endings), f"wrong about its end: {text}"
+    for ending in endings:
+        assert ending.what in stated[1], text
+        assert abs(1000 * int(stated[2] or 0) - (ending.at_ms - cause.at_ms)) <= 1000, text
+
+
+def check_in_force(day: GameDay, summaries: Sequence[Summary]) -> None:
+    """What the summaries list as in force is exactly what is in force."""
+    text = "; ".join(text for summary in summaries for text in texts(summary, "in force"))
+    ended = {cause.fault for cause in day.causes if cause.what in ("heal", "removal")}
+    active = {cause.fault for cause in day.causes if cause.what == "inject"} - ended
+    assert sorted(re.findall(r"\((f\d+)", text)) == sorted(fault.id for fault in active)
+    states = re.findall(rf"{NAMES} (?:is|are) (down|paused)", text)
+    claimed = [(name, state) for names, state in states for name in names.split(",")]
+    running = day.running()
+    true = [(name, "paused") for name in running if day.hosts[name].paused]
+    true += [(name, "down") for name in day.names if name not in (*running, *day.unnoticed)]
+    claimed = [pair for pair in claimed if pair[0] not in day.unnoticed]
+    assert sorted(claimed) == sorted(true), "the nodes' states"
+
+
+def check_totals(day: GameDay, summaries: Sequence[Summary]) -> None:
+    """Each failed request and attempt is counted once, and never as the other."""
+    failed = sum(count for _, count in day.failed_requests)
+    costs = [text for summary in summaries for text in texts(summary, "cost")]
+    assert sum(number(r"^# of", text) for text in costs) == failed
+    attempts = [text for summary in summaries for text in texts(summary, "attempts")]
+    logged = sum(event.count for event in of_type(RequestsFailed, day.logged))
+    assert sum(number(r"^# attempt", text) for text in attempts) == logged
+    assert not any("fail" in text for text in attempts)
+    context = RenderContext(day.view, day.wall_ms, FeedKind.LIVE)
+    lines = [line.plain for line in load_headlines(context)]
+    assert (
+        sum(number(r": # (?:of .*)?requests? (?:from bench )?failed", line) for line in lines)
+        == failed
+    )
+
+
+def activities(day: GameDay) -> Iterator[tuple[int, int]]:
+    """Yield the first and last time of everything that prolongs an incident."""
+    for cause in day.causes:
+        if cause.what not in ("crash", "start", "remove") or (
+            cause.what == "remove" and cause.fault
+        ):
+            yield cause.at_ms, cause.at_ms
+    yield from ((at_ms - 1000, at_ms) for at_ms, _ in day.failed_requests)
+    yield from ((event.first_ms, event.last_ms) for event in of_type(RequestsFailed, day.logged))
+
+
+def check_boundaries(day: GameDay, summaries: Sequence[Summary]) -> None:
+    """Only ten quiet seconds separate two incidents, and no incident hides such a pause."""
+    busy = sorted(activities(day))
+    for began_ms in sorted(span.began_ms for item in summaries for span in item.incident.periods):
+        recent = [ended_ms for _, ended_ms in busy if 0 < began_ms - ended_ms < QUIET_MS]
+        assert not recent, "an incident begins while the previous one lasts"
+    repairs = [
+        (event.at_ms, event.at_ms) for event in day.logged if event.kind in _PROLONGING_KINDS
+    ]
+    timed = [(cause.at_ms, cause.at_ms) for cause in day.causes]
+    has_transfer = any(
+        re.match("(gain|rebuild)_started", event.kind) and event.partitions for event in day.logged
+    )
+    has_crash = any(cause.what == "crash" for cause in day.causes)  # Its time is an estimate.
+    for summary in () if has_transfer or has_crash else summaries:
+        causes_ms = [cause.at_ms for cause in summary.incident.causes]
+        times_ms = sorted(ms for span in (*busy, *repairs, *timed) for ms in span)
+        for earlier_ms, later_ms in pairwise(times_ms):
+            is_between = causes_ms and causes_ms[0] <= earlier_ms and later_ms <= causes_ms[-1]
+            assert not (is_between and later_ms - earlier_ms >= QUIET_MS), "two incidents in one"
+    is_open = any("not over" in text for item in summaries for text in texts(item, "recovery"))
+    if any(day.wall_ms - ended_ms < QUIET_MS for _, ended_ms in busy):
+        assert is_open, "the incident is not over"
+    elif not has_transfer and all(day.wall_ms - ms >= QUIET_MS for _, ms in (*repairs, *timed)):
+        assert not is_open, "the incident is over"
+
+
+def check_figures(day: GameDay, summary: Summary, summaries: Sequence[Summary]) -> None:
+    """The cost and the recovery are those of the incident's own time."""
+    [cost], [recovery] = texts(summary, "cost"), texts(summary, "recovery")
+    own = (count for at_ms, count in day.failed_requests if is_within(summary, at_ms))
+    assert number(r"^# of", cost) == sum(own), cost
+    samples = [sample for run in day.view.client_runs.values() for sample in run.samples]
+    others = [other for other in summaries if other is not summary]
+    own_samples = [
+        sample
+        for sample in samples
+        if is_within(summary, sample.at_ms, slack_ms=1000)
+        and (
+            is_within(summary, sample.at_ms)
+            or not any(is_within(item, sample.at_ms) for item in others)
+        )
+    ]
+    assert ("unknown" in cost) == (not own_samples), cost
+    assert number(r"of # request", cost) == sum(
+        item.counts.ok + item.failed for item in own_samples
+    )
+    deliveries = of_type(HintDelivered, day.logged)
+    delivered = sum(event.count for event in deliveries if is_within(summary, event.at_ms))
+    assert number(r"# hints? delivered", recovery) == delivered, recovery
+
+
+def check_detection(day: GameDay, summary: Summary) -> None:
+    """Each suspicion that is stated was held, and none is denied."""
+    reports = [
+        event
+        for event in day.logged
+        if isinstance(event, MemberSuspected | MemberDown)
+        and is_within(summary, event.at_ms, slack_ms=QUIET_MS)
+    ]
+    for text in texts(summary, "detected"):
+        if not (after := re.match(r"after ([\d.]+)(m?s)", text)):
+            assert not any(is_within(summary, event.at_ms) for event in reports), text
+            continue
+        at_ms = summary.incident.span.began_ms + float(after[1]) * (1 if after[2] == "ms" else 1000)
+        wave = [event for event in reports if -51 <= event.at_ms - at_ms <= 3051]
+        held = {(event.node, event.member) for event in wave}
+        mutual = re.findall(rf"{NAMES} and {NAMES} suspect each other", text)
+        one_way = re.findall(rf"{NAMES} suspects? {NAMES}", text)
+        for observers, subjects in (*one_way, *mutual, *(pair[::-1] for pair in mutual)):
+            assert set(product(observers.split(","), subjects.split(","))) <= held, text
+            assert min(event.at_ms for event in wave) - at_ms <= 51, f"misdated: {text}"
