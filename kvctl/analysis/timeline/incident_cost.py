@@ -126,30 +126,32 @@ def name_clients(runs: Iterable[ClientRun]) -> str:
     return " and ".join(name for name, count in names.items() if count)
 
 
-def describe_cost(cost: Cost | None) -> str:
-    """Return a sentence such as `20 of 700 requests from bench failed; p99 stayed within 9ms`."""
+def describe_cost(cost: Cost | None, *, is_brief: bool = False) -> str:
+    """Return a sentence such as `20 of 700 requests from bench failed; p99 was at most 9ms`.
+
+    The brief form omits what a chart shows: the clients' names, and a latency that has not risen.
+    """
     if cost is None:
         return "unknown: no client was measured"
-    clients = name_clients(cost.runs)
-    clauses = [f"no request from {clients} completed"]
+    source = "" if is_brief else f" from {name_clients(cost.runs)}"
+    clauses = [f"no request{source} completed"]
     if cost.requests:
         failed = f"{cost.failed:,}" if cost.failed else "none"
-        clauses = [f"{failed} of {pluralize(cost.requests, 'request')} from {clients} failed"]
-    clauses += _describe_latency(cost)
+        clauses = [f"{failed} of {pluralize(cost.requests, 'request')}{source} failed"]
+    clauses += _describe_latency(cost, is_brief=is_brief)
     if cost.unmeasured_ms >= UNMEASURED_MS_MIN:
         clauses.append(f"no client was measured for {Span(0, cost.unmeasured_ms).length}")
     return "; ".join(clauses)
 
 
-def _describe_latency(cost: Cost) -> Iterator[str]:
-    if cost.peak_p99_ms is not None:
-        peak = format_latency(cost.peak_p99_ms)
-        if cost.slow_ms and cost.usual_p99_ms:
-            usual, length = format_latency(cost.usual_p99_ms), Span(0, cost.slow_ms).length
-            yield f"p99 rose from {usual} to {peak} (high for {length})"
-        else:
-            yield f"p99 was at most {peak}"
-    if cost.waited_ms > (cost.peak_p99_ms or 0):
+def _describe_latency(cost: Cost, *, is_brief: bool) -> Iterator[str]:
+    peak_ms = cost.peak_p99_ms
+    if peak_ms and cost.slow_ms and cost.usual_p99_ms:
+        rise = f"p99 rose from {format_latency(cost.usual_p99_ms)} to {format_latency(peak_ms)}"
+        yield rise if is_brief else f"{rise} (high for {Span(0, cost.slow_ms).length})"
+    elif peak_ms is not None and not is_brief:
+        yield f"p99 was at most {format_latency(peak_ms)}"
+    if cost.waited_ms > (peak_ms or 0):
         yield f"requests waited up to {format_latency(cost.waited_ms)}"
 
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
+from itertools import groupby
 from operator import itemgetter
 from textwrap import TextWrapper
 from typing import NamedTuple
@@ -118,19 +119,33 @@ class Summary(NamedTuple):
         if self.siblings:
             yield f"{pluralize(self.siblings, 'key has', 'keys have')} siblings"
 
-    def lines(self, width: int | None = None) -> list[str]:
-        """Return the heading and the facts, wrapped to `width` if that is given."""
-        lines = [self.heading, *(f"  {label:<{LABEL_WIDTH}}{text}" for label, text in self.facts())]
-        if not width:
+    def lines(self, width: int | None = None, height: float = math.inf) -> list[str]:
+        """Return the heading and the facts, wrapped to `width` if that is given.
+
+        If they exceed `height`, only the first fact with each label is kept, to show the cost.
+        """
+        facts = self.facts()
+        lines = _lay_out(self.heading, facts, width)
+        if len(lines) <= height:
             return lines
-        indent = " " * (2 + LABEL_WIDTH)
-        wrapper = TextWrapper(
-            max(width, WIDTH_MIN),
-            subsequent_indent=indent,
-            break_long_words=False,
-            break_on_hyphens=False,
-        )
-        return [row for line in lines for row in wrapper.wrap(line)]
+        condensed = []
+        for label, group in groupby(facts, itemgetter(0)):
+            first, *others = (text for _, text in group)
+            condensed.append((label, f"{first}; {len(others)} more" if others else first))
+        return _lay_out(self.heading, condensed, width)
+
+
+def _lay_out(heading: str, facts: Sequence[tuple[str, str]], width: int | None) -> list[str]:
+    lines = [heading, *(f"  {label:<{LABEL_WIDTH}}{text}" for label, text in facts)]
+    if not width:
+        return lines
+    wrapper = TextWrapper(
+        max(width, WIDTH_MIN),
+        subsequent_indent=" " * (2 + LABEL_WIDTH),
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return [row for line in lines for row in wrapper.wrap(line)]
 
 
 def summarize(incident: Incident, rows: Sequence[TimelineEntry], leftovers: Leftovers) -> Summary:

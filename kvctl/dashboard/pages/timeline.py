@@ -217,7 +217,9 @@ class TimelinePage(Page):
         if title != pane.border_title:
             pane.border_title = title
         summary = summarize(incident, self._all_rows, self._leftovers)
-        heading, *facts = summary.lines(pane.size.width)
+        heading, *facts = summary.lines(
+            pane.size.width, self.size.height // 2 - pane.styles.gutter.height
+        )
         pane.show(Text(heading, "bold"), *facts)
 
     @property

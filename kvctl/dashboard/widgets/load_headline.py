@@ -1,8 +1,8 @@
 """The lines above the load chart: any current alarm, and what the recent incidents cost.
 
-    FAILING  since 12:00:31: 321 of 900 requests from bench failed; p99 was at most 9ms
+    FAILING  since 12:00:31: 321 of 900 requests failed
       963 attempts got an error from n1 (no quorum); clients can retry
-    12:00:10 for 2s: none of 300 requests from bench failed; p99 was at most 8ms
+    12:00:10 for 2s: none of 300 requests failed; p99 rose from 6ms to 413ms
     2 more incidents since 11:58:02: 35 requests failed
 
 The sentences are those of an incident's summary. The latest incident comes first, and the last line
@@ -57,7 +57,7 @@ def _cost_line(incident: Incident) -> Text:
     if cost is None:
         return Text(f"{period}: cost {describe_cost(cost)}")
     style = f"bold {BAD}" if cost.failed else f"bold {WARN}" if cost.slow_ms else PLAIN
-    return Text.assemble(f"{period}: ", (describe_cost(cost), style))
+    return Text.assemble(f"{period}: ", (describe_cost(cost, is_brief=True), style))
 
 
 def _count_others(incidents: Sequence[Incident]) -> Text:

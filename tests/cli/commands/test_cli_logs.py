@@ -270,3 +270,12 @@ def test_events_that_span_days_have_dates(
     assert [line.startswith("2023-11-") for line in kvctl("events").text.splitlines()] == [
         is_dated
     ] * 2
+
+
+def test_the_history_of_a_key_has_dates_after_the_first_day(nodes: Path, kvctl: Command) -> None:
+    (nodes / "n1" / "events.jsonl").write_bytes(
+        event_line(1_700_000_000_000, "n1", "copy_lost", key="k")
+    )
+    first, now, *_ = kvctl("why", "k").text.splitlines()
+    assert first.startswith("2023-11-") and first.index("n1 discarded") == 25
+    assert now.startswith("now".ljust(25))

@@ -363,6 +363,18 @@ def test_a_narrow_summary_wraps_under_its_texts() -> None:
     assert " ".join(lines).split() == " ".join(summary.lines()).split()
 
 
+def test_a_short_pane_counts_the_later_causes() -> None:
+    history = History()
+    for second, name in enumerate(("n1", "n2", "n3", "n4")):
+        history.act(KILL, second, name)
+    [summary] = summaries(history, [], 99)
+    assert summary.lines(height=8) == summary.lines()
+    assert summary.lines(height=7)[1:] == [
+        "  then       after 1s: killed n2; 2 more",
+        *summary.lines()[4:],
+    ]
+
+
 @pytest.mark.parametrize("seed", range(40))
 def test_each_failure_and_each_cause_is_in_exactly_one_incident(seed: int) -> None:
     rng, history, causes, attempts = random.Random(seed), History(), 0, 0

@@ -27,7 +27,6 @@ from tests.unit.dashboard.scripted_load import (
 
 NO_FAILURES = "no failed requests reported by bench since TIME"
 UNMEASURED = "cost unknown: no client was measured"
-FAST = "p99 was at most 3ms"
 
 
 def headlines(load: ScriptedLoad, lines_max: int = 9) -> list[str]:
@@ -48,11 +47,9 @@ def benchmarked() -> ScriptedLoad:
 
 def test_a_total_outage_costs_what_the_client_counted_also_afterward() -> None:
     load = benchmarked().operator("killed", *NAMES).clients(a={"rejected": 100}).run(28)
-    assert headlines(load) == [
-        f"FAILING  since TIME: 2,800 of 2,900 requests from bench failed; {FAST}"
-    ]
+    assert headlines(load) == ["FAILING  since TIME: 2,800 of 2,900 requests failed"]
     load.operator("started", *NAMES).clients(a=HEALTHY).run(15, n1=SERVING)
-    past = [f"TIME for 28s: 2,800 of 3,000 requests from bench failed; {FAST}"]
+    past = ["TIME for 28s: 2,800 of 3,000 requests failed"]
     assert headlines(load) == headlines(load.reopened().run(2, n1=SERVING)) == past
 
 
@@ -61,10 +58,18 @@ def test_a_stall_is_an_alarm_before_its_requests_time_out() -> None:
     assert headlines(load) == ["STALLED  requests from bench have had no response for 4s"]
 
 
+def test_a_rise_in_latency_fits_a_narrow_screen() -> None:
+    load = benchmarked().operator("paused", "n2").clients(a={"ok": 1000, "p99_ms": 413})
+    load.run(4, n1=SERVING).operator("resumed", "n2").clients(a=HEALTHY).run(11, n1=SERVING)
+    assert headlines(load) == [
+        "TIME for 4s: none of 4,200 requests failed; p99 rose from 3ms to 413ms"
+    ]
+
+
 def test_runs_add_up_and_wrong_responses_count() -> None:
     load = benchmarked().clients(a={"rejected": 5}, b={"ok": 1, "wrong": 2}, T={"unknown": 1})
     (line,) = headlines(load.run(2, n1=IDLE))
-    assert line.startswith("FAILING  since TIME: 16 of 118 requests from 2 benchmarks and T failed")
+    assert line.startswith("FAILING  since TIME: 16 of 118 requests failed")
 
 
 def test_an_outage_longer_than_the_history_keeps_its_total() -> None:
@@ -88,7 +93,7 @@ def test_the_latest_incident_comes_first_and_the_rest_are_counted() -> None:
 def test_errors_that_the_clients_retry_raise_no_alarm() -> None:
     load = benchmarked().run(4, n1=SERVING, n2=REJECTING)
     assert headlines(load) == [
-        f"since TIME: none of 500 requests from bench failed; {FAST}",
+        "since TIME: none of 500 requests failed",
         errors("1,200", "n2"),
     ]
     assert len(headlines(load, lines_max=1)) == 1
