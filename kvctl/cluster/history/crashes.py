@@ -7,6 +7,7 @@ commands that show the nodes or their events.
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 
 from kvctl.cluster.history.recorder import History
@@ -21,6 +22,7 @@ from kvctl.paths.lock import is_held
 from kvctl.processes.discovery import ProcessState, process_state
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
+from kvctl_node.errors import StoreError
 
 
 def find_crashes(directory: ClusterDirectory, run: ClusterRun) -> dict[str, NodeCrashed]:
@@ -52,13 +54,25 @@ def catch_up(directory: ClusterDirectory) -> None:
     """Record crashes and expired faults, for a command that does not hold the cluster's lock.
 
     A failure is not reported, because it loses nothing: the next command finds the same evidence.
+    Only the cluster's owner records anything, because the files of another user, such as root,
+    would lock the owner out.
     """
-    registry, crashes = Registry(directory.home), {}
+    with suppress(OSError, StoreError):
+        if directory.path.stat().st_uid == os.geteuid():
+            crashes = _confirmed_crashes(directory)
+            History(directory, ignore_message).record(lambda ledger: ledger.notice_crashes(crashes))
+
+
+def _confirmed_crashes(directory: ClusterDirectory) -> dict[str, NodeCrashed]:
+    """Like `find_crashes`, for a command that may run beside the holder of the cluster's lock."""
+    registry, cluster_id = Registry(directory.home), directory.load().cluster_id
+
+    def look() -> dict[str, NodeCrashed]:
+        return find_crashes(directory, registry.read(directory.name).for_cluster(cluster_id))
+
     with suppress(HomeError, LockedError):
-        gone = find_crashes(directory, registry.read(directory.name))
         # The holder of the lock may have ended a process without having recorded that yet. Once the
         # lock has been free, the registry accounts for every process that was gone before.
-        if gone and not is_held(directory.lock_path):
-            confirmed = find_crashes(directory, registry.read(directory.name))
-            crashes = {nonce: crash for nonce, crash in confirmed.items() if nonce in gone}
-    History(directory, ignore_message).record(lambda ledger: ledger.notice_crashes(crashes))
+        if (gone := look()) and not is_held(directory.lock_path):
+            return {nonce: crash for nonce, crash in look().items() if nonce in gone}
+    return {}

@@ -1,7 +1,8 @@
 """Storing the ledger in `history/ledger.json`, and appending its events to the cluster's log.
 
 The ledger has a lock of its own, because `heal` and `status` do not hold the cluster's. Events are
-appended before the ledger is saved, so an interruption can repeat an event but not lose one.
+appended before the ledger is replaced, so an interruption can repeat an event but not lose one. The
+new ledger is written first, or every command would repeat the events for as long as a disk is full.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from kvctl.paths.lock import hold_lock
 from kvctl.processes.operator_log import append_events
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import StoreError
+from kvctl_node.storage.disk import durable_file
 
 _LOCK_WAIT_S = 5.0
 Step = Callable[[Ledger], Events]
@@ -57,8 +59,10 @@ class History:
         with hold_lock(lock, wait_s=_LOCK_WAIT_S, subject="the cluster's history"):
             ledger = self.read()
             events = [*ledger.expire(at_ms), *step(ledger)]
+            staged = self._path.with_suffix(".new")
+            write_private_file(staged, msgspec.json.encode(ledger))
             append_events(self._directory.operator_log_path, events, at_ms=at_ms)
-            write_private_file(self._path, msgspec.json.encode(ledger))
+            durable_file.rename(staged, self._path)
 
 
 def now_ms() -> int:
