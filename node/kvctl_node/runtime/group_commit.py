@@ -11,7 +11,7 @@ rest of a turn, the event loop therefore does two things before it handles any w
    input that has arrived by then. That includes the next writes of the clients from step 1.
 
 A node does neither unless its recent turns had writes from several frames, so a client that sends
-one request at a time is not delayed.
+one request at a time is delayed only by a node that has fallen behind as a replica.
 
 Invariant: only the time at which the core receives a message changes, as if the network had delayed
 it briefly. Every turn still commits before it sends.
