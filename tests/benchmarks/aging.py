@@ -5,7 +5,7 @@
 Each run starts an empty cluster and writes all keys in passes. A *new* store is measured over the
 4th to 10th pass, and an *old* one over 64 later passes, because the length of an idempotency log
 cycles. The installations run one at a time, and their order is reversed in every other round. The
-benchmark prints the table for `kvctl help performance`, and its progress on stderr.
+benchmark prints a table, and its progress on stderr.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
 Every method runs the same puts, gets and deletes, one at a time, on three nodes, and must print the
 same values. The client's time excludes starting Python, whereas that of `batch` includes it. The
 methods' order is reversed in every other round. The benchmark requires etcd, etcdctl and an idle
-machine. It prints the table for `kvctl help performance`, and its progress on stderr.
+machine. It prints a table, and its progress on stderr.
 """
 
 from __future__ import annotations

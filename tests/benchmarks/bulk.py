@@ -4,7 +4,7 @@
 
 Every installation gets the same records, and starts empty in every round. They run one at a time,
 and their order is reversed in every other round. The benchmark requires an idle machine. It prints
-the table for `kvctl help performance`, and its progress on stderr.
+a table, and its progress on stderr.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
     python -m tests.benchmarks.cassandra_async [-c CLUSTER] [--tasks 64] [--rounds 3] [--seconds 3]
 
 It uses a running Cassandra cluster, by name or URL, and deletes its keys afterward. The clients
-take turns, in reverse order in every other round. It prints the table for `kvctl help performance`.
+take turns, in reverse order in every other round. It prints a table.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
     python -m tests.benchmarks.expiry [--keys 50000] [--seconds 150]
 
-See `kvctl help expiry` for the method and the results.
+The rate runs from the end of the grace period until no node holds a key, so it includes GC's 5 s
+safety pause.
 """
 
 from __future__ import annotations
