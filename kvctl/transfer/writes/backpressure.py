@@ -34,6 +34,8 @@ BACKPRESSURE_ERRORS = (OverloadedError, IndeterminateError, UnavailableError)
 """The errors that a flush backlog can cause."""
 BULK_IN_FLIGHT = 1024
 """A write waits for two syncs, so on a slow disk the number in flight determines the throughput."""
+BULK_OPERATIONS_PER_NODE = 4
+"""How many bulk operations must fit within one node's `requests_in_flight_max`."""
 
 
 def bulk_in_flight(client: KeyValueClient, backpressure: Backpressure | None) -> int:
@@ -42,7 +44,7 @@ def bulk_in_flight(client: KeyValueClient, backpressure: Backpressure | None) ->
     Only an engine whose backlogs are waited out gets more than from any other batch.
     """
     usual = client.usual_in_flight
-    return usual if backpressure is None else max(usual, BULK_IN_FLIGHT)
+    return usual if backpressure is None else max(usual, backpressure.admitted_in_flight)
 
 
 class Backpressure:
@@ -71,6 +73,12 @@ class Backpressure:
         """The number of writes that are repeated at once. A failure halves it."""
         self._has_timed_out = False
         """Whether the current backlog has outlasted one wait, so that no further write waits."""
+
+    @property
+    def admitted_in_flight(self) -> int:
+        """The depth that the nodes admit. They reject the excess, and it is not repeated."""
+        share = self._config.limits.requests_in_flight_max // BULK_OPERATIONS_PER_NODE
+        return min(BULK_IN_FLIGHT, share)
 
     def repeat(
         self,

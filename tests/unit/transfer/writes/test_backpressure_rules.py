@@ -7,10 +7,15 @@ from types import SimpleNamespace
 import pytest
 
 from kvctl.transfer.writes import backpressure, bulk_delete, usable_nodes
-from kvctl.transfer.writes.backpressure import NOTICE_INTERVAL_S, WAIT_MAX_S, Backpressure
+from kvctl.transfer.writes.backpressure import (
+    NOTICE_INTERVAL_S,
+    WAIT_MAX_S,
+    Backpressure,
+    bulk_in_flight,
+)
 from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl.transfer.writes.usable_nodes import SILENT_NODE_SKIP_S, STATUS_TIMEOUT_S
-from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import (
     IndeterminateError,
@@ -78,7 +83,7 @@ class Nodes:
     def is_linearizable(self, key):
         return key == "lock"
 
-    def batch(self, in_flight, *, raise_errors):
+    def batch(self, in_flight=None, *, raise_errors):
         return nullcontext(SimpleNamespace(get=self._request, delete=self._request))
 
     def _request(self, key, **options):
@@ -316,3 +321,12 @@ def test_a_bulk_delete_tries_every_key_and_raises_the_first_error(nodes, monkeyp
         *((key, {"w": 3, "context": f"seen {key}"}) for key in "abcd"),
         ("lock", {"w": 3, "context": None}),
     ]
+
+
+@pytest.mark.parametrize(
+    ("node_limit", "expected"), [(65_536, 1024), (4096, 1024), (2048, 512), (256, 256)]
+)
+def test_a_bulk_operation_is_not_deepened_beyond_what_the_nodes_admit(node_limit, expected):
+    client = SimpleNamespace(usual_in_flight=256)
+    config = ClusterConfig(nodes=(), limits=LimitsConfig(requests_in_flight_max=node_limit))
+    assert bulk_in_flight(client, Backpressure(client, config, w=2)) == expected
