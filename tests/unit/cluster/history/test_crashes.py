@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -30,7 +32,8 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirecto
 
 
 def register(directory: ClusterDirectory, **nodes: NodeRun) -> None:
-    Registry(directory.home).update(directory.name, lambda _: ClusterRun(nodes=nodes))
+    run = ClusterRun(directory.load().cluster_id, nodes=nodes)
+    Registry(directory.home).update(directory.name, lambda _: run)
 
 
 def logged(directory: ClusterDirectory) -> list[dict[str, object]]:
@@ -93,3 +96,41 @@ def test_a_crash_that_cannot_be_recorded_waits_for_the_next_command(
     directory.operator_log_path.rmdir()
     catch_up(directory)
     assert len(logged(directory)) == 1
+
+
+@pytest.mark.parametrize(
+    "failing",
+    [
+        "kvctl_node.storage.disk.durable_file.write_file",
+        "kvctl_node.runtime.logs.rotating_file.RotatingFile.append",
+    ],
+    ids=["ledger", "log"],
+)
+def test_a_crash_on_a_full_disk_is_logged_once(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch, failing: str
+) -> None:
+    register(directory, n1=NodeRun(RUNNING, **GONE))
+    with monkeypatch.context() as full_disk:
+        full_disk.setattr(failing, Mock(side_effect=OSError(errno.ENOSPC, "disk full")))
+        catch_up(directory)
+        catch_up(directory)
+    catch_up(directory)
+    catch_up(directory)
+    assert len(logged(directory)) == 1
+
+
+def test_another_user_leaves_no_files_that_the_owner_could_not_use(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    register(directory, n1=NodeRun(RUNNING, **GONE))
+    before = set(directory.path.rglob("*"))
+    monkeypatch.setattr(os, "geteuid", Mock(return_value=os.geteuid() + 1))
+    catch_up(directory)
+    assert set(directory.path.rglob("*")) == before
+
+
+def test_the_processes_of_a_deleted_namesake_are_not_crashes(directory: ClusterDirectory) -> None:
+    run = ClusterRun("1" * 32, nodes={"n1": NodeRun(RUNNING, **GONE)})
+    Registry(directory.home).update(directory.name, lambda _: run)
+    catch_up(directory)
+    assert logged(directory) == []
