@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from unittest.mock import Mock
 
 import pytest
@@ -87,6 +88,19 @@ def test_faults_can_be_injected_and_healed_on_a_stopped_cluster(kvctl: Command) 
     assert kvctl("heal").text == "f1\tlink\t0\tn1>n2\tdelays 20ms\n"
     assert kvctl("faults", "-o", "json").document == {"faults": []}
     assert kvctl("isolate", "n3").text == "f3\n", "fault IDs must not be reused"
+
+
+@pytest.mark.parametrize("output", ["table", "json"])
+def test_no_command_describes_a_hidden_fault_until_it_is_revealed(
+    kvctl: Command, output: str
+) -> None:
+    def mentions(*lines: str) -> list[bool]:
+        results = (kvctl(*line.split(), "-o", output) for line in lines)
+        return [bool(re.search(r"\b7777(ms)?\b", item.text + item.stderr)) for item in results]
+
+    readers = ("status", "faults", "events", "timeline")
+    assert not any(mentions("disk n2 --delay 7777ms --hidden", *readers))
+    assert all(mentions("faults --reveal", *readers))
 
 
 def test_heal_prints_what_a_hidden_fault_was(kvctl: Command) -> None:

@@ -205,6 +205,17 @@ def test_a_reset_clears_the_history_and_later_events_arrive(cluster: Cluster) ->
     watch(cluster, scenario)
 
 
+def test_the_feed_delivers_a_hidden_fault_redacted(cluster: Cluster) -> None:
+    async def scenario(watcher: Watcher) -> None:
+        injected = await asyncio.to_thread(cluster.disk, "n1", delay="1ms", hidden=True)
+        await watcher.until(lambda view: injected in view.faults)
+        responses = [item for item in watcher.observed if isinstance(item, NodeResponse)]
+        await asyncio.to_thread(cluster.heal)
+        assert {fault for item in responses for fault in item.faults} == {injected.fault.redacted()}
+
+    watch(cluster, scenario)
+
+
 def test_feed_tracks_a_node_through_kill_stop_and_restart(cluster: Cluster) -> None:
     async def scenario(watcher: Watcher) -> None:
         await asyncio.to_thread(cluster.kill, "n3")

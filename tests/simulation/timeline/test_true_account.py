@@ -122,7 +122,7 @@ def check_lateness(day: GameDay, rows: Sequence[TimelineEntry]) -> bool:
     unobserved = day.unreachable_nodes()  # No peer can log the state of their disks.
     recent = [without(late_in_status(verdict), unobserved) for verdict in day.verdicts[-5:]]
     causes = [{name: is_disk for name, (is_disk, _) in late.items()} for late in recent]
-    if len(recent) < 5 or any(cause != causes[0] for cause in causes):
+    if not day.running() or len(recent) < 5 or any(cause != causes[0] for cause in causes):
         return False
     shown = without(late_in_rows([row for row in rows if not row.is_minor]), unobserved)
     assert {name: is_disk for name, (is_disk, _) in shown.items()} == causes[0], "unlike status"

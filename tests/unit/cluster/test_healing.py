@@ -81,6 +81,7 @@ def test_the_log_has_only_the_id_and_times_of_a_hidden_fault(
     fault = network.inject(LinkSelector.parse("disk", ["n2"]), options).fault
     network.heal(network.link(["n1>n2"], FaultOptions(drop=True)))
     network.end_faults_of("n1")
+    assert network.persisted_faults() == network.faults() == (fault.redacted(),)
     first, *others = read_events(directory, [OPERATOR])
     assert first.details() == {"fault": "f1", "expires_ms": fault.expires_ms}
     assert (first.at_ms, len(others)) == (fault.injected_ms, 2)

@@ -61,6 +61,11 @@ def test_a_figure_that_drifts_gets_a_new_row_once_it_is_far_from_the_last(direct
     assert [at_s for at_s, _ in reports.rows()] == [1, 20]
 
 
+def test_a_link_is_reported_only_by_the_nodes_that_measured_it() -> None:
+    reports = Reports().late(1, "n1>n2").prompt(9, "n1>n2 n3>n2")
+    assert reports.rows()[1] == (9, "link n1<>n2 is no longer late  (reported by n1)")
+
+
 def test_a_new_pace_gets_a_row() -> None:
     reports = Reports().late(1, AROUND_N2, 1800).late(9, AROUND_N2, 1950, "too late")
     assert reports.rows()[1][1].startswith("n2 is too late")

@@ -33,6 +33,17 @@ def failing_run(began_ms: int, ended_ms: int, **fields: object) -> ClientRun:
     return read_runs([row])[0]
 
 
+def test_a_peer_that_has_not_marked_a_node_up_gets_a_row_of_its_own() -> None:
+    history = History()
+    for node in ("n1", "n2", "n4"):
+        history.add(node, 1, "member_refuted", member="n3")
+    history.add("n1", 1, "member_alive", member="n3")
+    assert rows(history) == [
+        (1, "n3 is up  (reported by n1)"),
+        (1, "n3 is heard from again, but not yet up  (reported by n2,n4)"),
+    ]
+
+
 def test_cause_detection_impact_and_recovery_each_have_a_row_with_their_own_time() -> None:
     assert rows(two_kills()) == [
         (1, "operator killed n2"),
