@@ -12,6 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from kvctl.cli.diagnosis import name_the_cause
+from kvctl.cluster.hint_states import HintDiagnoser
 from kvctl.cluster.monitoring.cluster_check import check_cluster
 from kvctl.demos.command_executor import run_on_engine
 from kvctl.extensions.gateways.http.health import check_health
@@ -21,8 +22,12 @@ from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
+from kvctl.health.assessment import assess
+from kvctl.health.evidence import Evidence
 from kvctl_node.errors import UNREACHABLE_HINT, UnavailableError
+from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientStatus, StatusDone
+from kvctl_node.protocol.status import PeerSnapshot
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES
 from tests.unit.health.injected_faults import between
 
@@ -130,6 +135,40 @@ def test_hints_name_the_direction_of_a_cut(link: tuple[str, str]) -> None:
     cluster.run_for(1)
     queues = {queue.holder: (queue.state, queue.reason) for queue in engine.hints().queues}
     assert queues == {"n4": ("unreachable", " cannot reach ".join(link))}
+
+
+def test_hints_call_a_running_target_late_and_one_without_a_process_down() -> None:
+    _, cluster = noticed(cut())
+    queue = HintQueueRow(holder="n1", target="n2", count=1)
+
+    def diagnosis(state: str) -> tuple[str, str]:
+        snapshots = {name: cluster.node(name).snapshot(cluster.now) for name in NAMES}
+        del snapshots["n2"]
+        snapshots["n1"].peers["n2"] = PeerSnapshot(unanswered_ms=3000, commit_ms=5000)
+        evidence = Evidence(dict.fromkeys(NAMES, "up") | {"n2": state}, snapshots, 2000)
+        row = HintDiagnoser(assess(evidence), {}).diagnose(queue)
+        return row.state, row.reason
+
+    slow_disk = "n2 is too late: its disk is slow (commits take 5s)"
+    assert diagnosis("unresponsive") == ("target late", slow_disk)
+    assert diagnosis("paused") == ("target down", "no response from n2")
+
+
+@pytest.mark.parametrize("is_cut_off", [False, True])
+def test_health_waits_for_a_silent_node_only_while_its_peers_reach_it(
+    is_cut_off: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine, cluster = noticed(cut(*between(["n1"], NAMES).links) if is_cut_off else cut())
+    monkeypatch.setattr("kvctl.extensions.gateways.http.health.PROMPT_S", 0.01)
+
+    class BusyPoller(SimulatedPoller):
+        async def query(self, name: str, request):
+            if name == "n1":
+                await (asyncio.Event().wait() if is_cut_off else asyncio.sleep(0.05))
+            return await SimulatedPoller.query(self, name, request)
+
+    health = asyncio.run(check_health(BusyPoller(cluster), engine.config))
+    assert (health.status, health.responding) == (("degraded", 4) if is_cut_off else ("ok", 5))
 
 
 @pytest.mark.parametrize(

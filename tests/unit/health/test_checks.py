@@ -153,6 +153,15 @@ def test_backpressure_fails_neither_check(storage: dict[str, Any], problems: lis
     assert assessment.caveats == (() if problems else ("5 nodes are throttling writes",))
 
 
+def test_a_flush_in_progress_is_no_caveat() -> None:
+    assert not assessed(status_with(n1={"storage": {"frozen_memtables": 1}})).caveats
+
+
+def test_a_preview_uses_the_planned_quorum() -> None:
+    assessment = assessed(status_with(dead=["n1"]))
+    assert check_quorums(assessment.preview(quorum=QuorumConfig(3, 3, 2))).shares == (0.5, 1.0)
+
+
 @pytest.mark.parametrize("fields", [{"clock_disputed": True}, {"screening": "the disk is old"}])
 def test_a_node_that_rejects_all_requests_fails_the_check(fields: dict[str, Any]) -> None:
     assert find_problems(assessed(status_with(n2=fields))) == ["n2 is rejecting requests"]
