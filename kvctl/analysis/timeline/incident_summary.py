@@ -123,6 +123,7 @@ class Summary(NamedTuple):
         """Return the heading and the facts, wrapped to `width` if that is given.
 
         If they exceed `height`, only the first fact with each label is kept, to show the cost.
+        If they still do, each is cut to one row.
         """
         facts = self.facts()
         lines = _lay_out(self.heading, facts, width)
@@ -132,10 +133,15 @@ class Summary(NamedTuple):
         for label, group in groupby(facts, itemgetter(0)):
             first, *others = (text for _, text in group)
             condensed.append((label, f"{first}; {len(others)} more" if others else first))
-        return _lay_out(self.heading, condensed, width)
+        lines = _lay_out(self.heading, condensed, width)
+        return (
+            lines if len(lines) <= height else _lay_out(self.heading, condensed, width, rows_max=1)
+        )
 
 
-def _lay_out(heading: str, facts: Sequence[tuple[str, str]], width: int | None) -> list[str]:
+def _lay_out(
+    heading: str, facts: Sequence[tuple[str, str]], width: int | None, rows_max: int | None = None
+) -> list[str]:
     lines = [heading, *(f"  {label:<{LABEL_WIDTH}}{text}" for label, text in facts)]
     if not width:
         return lines
@@ -144,6 +150,8 @@ def _lay_out(heading: str, facts: Sequence[tuple[str, str]], width: int | None) 
         subsequent_indent=" " * (2 + LABEL_WIDTH),
         break_long_words=False,
         break_on_hyphens=False,
+        max_lines=rows_max,
+        placeholder=" …",
     )
     return [row for line in lines for row in wrapper.wrap(line)]
 
@@ -171,7 +179,7 @@ def _name_cause(cause: Cause) -> str:
         return _name_crash(cause)
     if isinstance(first, ChangeRequested):
         return f"{change_label(first)} (requested by {first.requested_by})"
-    if fault and cause.is_lasting:
+    if fault:
         effect = unnamed_effect(fault)
         return f"{name_fault(fault)} ({fault.id}{f': {effect}' if effect else ''})"
     return describe_action(cause.action)

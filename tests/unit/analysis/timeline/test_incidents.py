@@ -325,6 +325,7 @@ def test_hints_and_siblings_are_in_force_only_while_they_exist() -> None:
         "in force n2 is down; 9 hints are pending; 2 keys have siblings",
     ]
     history.act(OperatorAction.WIPE, 60, "n3")
+    history.act(OperatorAction.REMOVE, 60, "n4")
     assert summaries(history, [], 99)[0].pending_hints == 4
     history.act(OperatorAction.REMOVE, 80, "n2")
     assert blocks(history)[0][-1] == "in force 2 keys have siblings"
@@ -348,6 +349,12 @@ def test_a_node_can_come_back_without_kvctl(
     assert blocks(history)[0][0] == heading
 
 
+def test_a_heal_of_a_fault_that_is_not_on_record_is_a_cause() -> None:
+    history = History()
+    heal(history, 1)
+    assert blocks(history) == [["1s healed f1", UNMEASURED, NO_REPAIRS]]
+
+
 def test_a_hidden_fault_shows_only_its_id() -> None:
     history = History()
     history.add(OPERATOR, 1, "fault_hidden", fault="f1", expires_ms=None)
@@ -361,6 +368,8 @@ def test_a_narrow_summary_wraps_under_its_texts() -> None:
     lines = summary.lines(44)
     assert max(map(len, lines)) <= 44 < max(map(len, summary.lines()))
     assert " ".join(lines).split() == " ".join(summary.lines()).split()
+    cut = summary.lines(44, height=len(lines) - 1)
+    assert len(cut) == len(summary.lines()) and cut[0].endswith(" …")
 
 
 def test_a_short_pane_counts_the_later_causes() -> None:

@@ -66,6 +66,11 @@ def test_a_rise_in_latency_fits_a_narrow_screen() -> None:
     ]
 
 
+def test_the_most_severe_alarm_of_any_client_is_shown() -> None:
+    load = benchmarked().clients(a={"ok": 9, "p99_ms": 900}, T={"oldest_waiting_ms": 2000})
+    assert headlines(load.run(1, n1=SERVING))[0].startswith("STALLED  requests from T")
+
+
 def test_runs_add_up_and_wrong_responses_count() -> None:
     load = benchmarked().clients(a={"rejected": 5}, b={"ok": 1, "wrong": 2}, T={"unknown": 1})
     (line,) = headlines(load.run(2, n1=IDLE))
