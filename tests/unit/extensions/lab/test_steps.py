@@ -207,7 +207,7 @@ def test_saved_run_keeps_its_undone_steps() -> None:
             "n2 stored cart = a; n2 stored tea = b; n2 sent n1 an acknowledgment",
         ),
         (("crash n2", "crash n3", "fill 5"), "wrote only 0 of 5 keys (k1 to k5)"),
-        (("clock n2 5s --behind", "time 3s"), "clock by 5000 ms"),
+        (("clock n2 5s --behind", "time 3s"), "clock correction to 5000 ms"),
         (("clock n1 1h", "time 3s", "put cart a --via n2", "settle"), "replied to the client: OK"),
         (("slow n2 1s", "put a 1 --via n1", "put b 1 --via n1", "settle", "time"), "n2 stored b"),
         (("time",), "time advanced by 6s with no events"),
