@@ -1,9 +1,12 @@
-"""Repeating the bulk writes that failed because the nodes could not flush fast enough.
+"""Repeating the bulk writes that failed because the nodes could not keep up.
 
 A node rejects writes while too many of its memtables are waiting to be flushed. Its own clients
 then see a rejection, and other coordinators an indeterminate outcome. The same errors have other
 causes, such as a full disk or a missing quorum, so only the nodes' status decides whether a write
 is repeated: some node must have had a backlog, and enough nodes must be able to store a write.
+
+A node also rejects the requests beyond its in-flight limit, which several bulk operations can
+exceed together. That rejection names its cause, and is repeated without a backlog.
 
 A retry is a new request, so the caller has to replace the earlier attempt (see `unknown_attempt`).
 """
@@ -15,12 +18,14 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kvctl.client.outcome import has_cause
 from kvctl.text.node_names import summarize_list
 from kvctl.transfer.writes.unknown_attempt import AttemptFinder, Key
 from kvctl.transfer.writes.usable_nodes import UsableNodes
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, OverloadedError, StoreError, UnavailableError
+from kvctl_node.protocol.client_messages import FailureCause
 from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 
 if TYPE_CHECKING:
@@ -45,6 +50,10 @@ def bulk_in_flight(client: KeyValueClient, backpressure: Backpressure | None) ->
     """
     usual = client.usual_in_flight
     return usual if backpressure is None else max(usual, backpressure.admitted_in_flight)
+
+
+def _exceeded_request_limit(error: StoreError) -> bool:
+    return has_cause(error, FailureCause.TOO_MANY_REQUESTS)
 
 
 class Backpressure:
@@ -76,7 +85,7 @@ class Backpressure:
 
     @property
     def admitted_in_flight(self) -> int:
-        """The depth that the nodes admit. They reject the excess, and it is not repeated."""
+        """The depth that the nodes admit. They reject the excess, and repeating it is slow."""
         share = self._config.limits.requests_in_flight_max // BULK_OPERATIONS_PER_NODE
         return min(BULK_IN_FLIGHT, share)
 
@@ -88,7 +97,7 @@ class Backpressure:
         should_stop: Callable[[], bool] = lambda: False,
         is_idempotent: Callable[[Key], bool] = lambda key: True,
     ) -> dict[Key, StoreError]:
-        """Repeat failed writes while a backlog explains them, and return the errors that remain.
+        """Repeat failed writes while overload explains them, and return the errors that remain.
 
         `write` writes some of the keys again, and returns the error of each one that failed. An
         indeterminate outcome remains so until an attempt succeeds, and is final for a key whose
@@ -103,7 +112,11 @@ class Backpressure:
         errors = dict(failures)
         queue = deque(key for key in errors if may_repeat(key, errors[key]))
         deadline_s = time.monotonic() + WAIT_MAX_S
-        while queue and self._wait_out_backlog(deadline_s, should_stop):
+        while queue:
+            if not self._wait_out_backlog(deadline_s, should_stop):
+                queue = deque(key for key in queue if _exceeded_request_limit(errors[key]))
+                if not queue or should_stop() or not self._wait_for_room(deadline_s):
+                    break
             failed_again: list[Key] = []
             while queue and not failed_again and not should_stop():
                 keys = [queue.popleft() for _ in range(min(self._window, len(queue)))]
@@ -156,6 +169,14 @@ class Backpressure:
                 return True
             time.sleep(POLL_INTERVAL_S)
         return False
+
+    def _wait_for_room(self, deadline_s: float) -> bool:
+        """Let other requests finish. Return False if the writes should not be repeated."""
+        nodes = self._nodes
+        if time.monotonic() >= deadline_s or not any(map(nodes.reaches_write_quorum, nodes.status)):
+            return False
+        time.sleep(POLL_INTERVAL_S)
+        return True
 
     def _had_backlog(self, node: NodeSnapshot, now_s: float) -> bool:
         """Return whether a node has had a backlog since the failed writes were sent."""

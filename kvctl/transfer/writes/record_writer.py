@@ -1,7 +1,7 @@
 """Following each record's write until its outcome can be counted.
 
 With a `Backpressure`, a record that fails is not counted at once. The writer finishes the writes in
-flight, and repeats the whole record if a flush backlog explains the failure. Its caller must not
+flight, and repeats the whole record if overload explains the failure. Its caller must not
 start a record while another one for the key is `unfinished`, or a retry could replace it.
 
 A retry replaces only the attempts that a read can find. If the read may have missed one, the record

@@ -94,6 +94,7 @@ class RequestValidator:
             f"{name} is overloaded: {in_flight} requests are already in flight",
             "reduce the request rate" if busy else "reduce the request rate, or try another node",
             busy=busy,
+            cause=FailureCause.TOO_MANY_REQUESTS,
         )
 
     def _check_linearizable(

@@ -432,6 +432,8 @@ class FailureCause(IntEnum):
     """The node is not a member, is blocked by a force-removal, or must first catch up."""
     LEAVING_NODE_STOPPED = 11
     """A decommission needs a node that is not running. A force-removal does not."""
+    TOO_MANY_REQUESTS = 12
+    """The node is already coordinating `limits.requests_in_flight_max` requests."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

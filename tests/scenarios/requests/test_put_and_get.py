@@ -7,7 +7,7 @@ from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import GetDone, PutDone, PutKind, RepairMode
+from kvctl_node.protocol.client_messages import FailureCause, GetDone, PutDone, PutKind, RepairMode
 from kvctl_node.protocol.peer_messages import Forward, ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.scenarios.repair.helpers import (
@@ -276,7 +276,9 @@ def test_node_over_request_limit_replies_overloaded():
     requests = [cluster.put_request(f"k{i}", "v", kind=PutKind.BLIND) for i in range(3)]
     for request in requests:
         cluster.send("n1", request)
-    assert failure_kind(cluster.await_reply(requests[-1].id, 0.1)) == FailureKind.OVERLOADED
+    reply = cluster.await_reply(requests[-1].id, 0.1)
+    assert failure_kind(reply) == FailureKind.OVERLOADED
+    assert reply.cause == FailureCause.TOO_MANY_REQUESTS
     assert primary_records(cluster, "k2")["n1"] is None
 
 

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kvctl.client.outcome import failure_error
 from kvctl.transfer.writes import backpressure, bulk_delete, usable_nodes
 from kvctl.transfer.writes.backpressure import (
     NOTICE_INTERVAL_S,
@@ -18,14 +19,19 @@ from kvctl.transfer.writes.usable_nodes import SILENT_NODE_SKIP_S, STATUS_TIMEOU
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import (
+    FailureKind,
     IndeterminateError,
     InvalidRequestError,
     OverloadedError,
     UnavailableError,
 )
+from kvctl_node.protocol.client_messages import Failed, FailureCause
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, QuorumSnapshot, StorageStats
 
 REJECTED, UNKNOWN = OverloadedError("rejected"), IndeterminateError("unknown")
+EXCESS = failure_error(
+    Failed(1, FailureKind.OVERLOADED, "excess", cause=FailureCause.TOO_MANY_REQUESTS), ""
+)
 
 
 class Nodes:
@@ -156,6 +162,27 @@ def test_only_errors_that_a_backlog_can_cause_are_repeated(nodes):
         failures, lambda keys: {"a": invalid}, is_idempotent=lambda key: key == "b"
     )
     assert errors == {"a": invalid, "c": invalid, "d": UNKNOWN}
+
+
+def test_only_writes_beyond_the_request_limit_are_repeated_without_a_backlog(nodes):
+    outcomes = iter([{"a": EXCESS, "d": REJECTED}, {}])
+    failures = {"a": EXCESS, "b": REJECTED, "c": UNKNOWN, "d": EXCESS}
+    errors = nodes.backpressure().repeat(
+        failures, lambda keys: nodes.succeed(keys) or next(outcomes)
+    )
+    assert errors == {"b": REJECTED, "c": UNKNOWN, "d": REJECTED}
+    assert nodes.windows == [2, 1]
+
+
+def test_a_write_beyond_the_request_limit_is_not_repeated_forever(nodes):
+    failures, began_s = {"k": EXCESS}, nodes.now_s
+    assert (
+        nodes.backpressure().repeat(failures, nodes.succeed, should_stop=lambda: True) == failures
+    )
+    assert nodes.backpressure().repeat(failures, lambda keys: failures) == failures
+    assert nodes.now_s == began_s + WAIT_MAX_S
+    nodes.down = set(nodes.config.names)
+    assert nodes.backpressure().repeat(failures, nodes.succeed) == failures
 
 
 def test_a_failure_halves_the_window_and_a_full_window_widens_it(nodes):
