@@ -15,7 +15,14 @@ from kvctl.analysis.event_format import OUTAGE_KINDS, describe_events, of_type
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names, sort_names
-from kvctl_node.protocol.events import ClockCorrected, MemberNewDisk, NodeEvent, RequestsFailed
+from kvctl_node.protocol.events import (
+    ClockCorrected,
+    MemberAlive,
+    MemberNewDisk,
+    NodeEvent,
+    NodeStarted,
+    RequestsFailed,
+)
 
 WAVE_MS = 3000
 """How long after the first report of a symptom others still count as part of that finding."""
@@ -52,11 +59,18 @@ def find_detections(incident: Incident, rows: Sequence[TimelineEntry]) -> list[F
     return sorted(findings.values())
 
 
-def _suspicions(events: Sequence[NodeEvent], known: set[tuple[str, str]]) -> Iterator[Finding]:
-    """Yield the first wave of suspicions that are not yet `known`, and add all of them to it."""
-    reports = [event for event in events if event.kind in _SUSPICIONS]
-    new = [event for event in reports if (event.node, event.subject) not in known]
-    known.update((event.node, event.subject) for event in reports)
+def _suspicions(events: Sequence[NodeEvent], held: set[tuple[str, str]]) -> Iterator[Finding]:
+    """Yield the first wave of new suspicions, and update `held`, the ones that still stand."""
+    new = []
+    for event in events:
+        pair = event.node, event.subject
+        if isinstance(event, MemberAlive):
+            held.discard(pair)
+        elif isinstance(event, NodeStarted):
+            held -= {(observer, subject) for observer, subject in held if observer == event.node}
+        elif event.kind in _SUSPICIONS and pair not in held:
+            held.add(pair)
+            new.append(event)
     if new:
         first_ms = min(event.at_ms for event in new)
         pairs = {(event.node, event.subject) for event in new if event.at_ms - first_ms <= WAVE_MS}

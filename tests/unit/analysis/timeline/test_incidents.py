@@ -257,6 +257,23 @@ def test_each_cause_gets_the_first_wave_of_new_suspicions() -> None:
     ]
 
 
+def test_a_suspicion_that_has_ended_is_new_when_it_returns() -> None:
+    history = History()
+    history.act(STOP, 1, "n2")
+    for observer in ("n1", "n3"):
+        history.add(observer, 1, "member_suspected", member="n2")
+    history.act(START, 2, "n2")
+    history.add("n1", 3, "member_alive", member="n2")
+    history.add("n3", 3, "node_started")
+    history.inject(OPERATOR, 5, "f1", "partition", "n1>n2", "n2>n1", "n2>n3", "n3>n2", drop=True)
+    for observer, member in ("12", "32", "21", "23"):
+        history.add(f"n{observer}", 8, "member_suspected", member=f"n{member}")
+    assert [finding.text for finding in summaries(history, [], 99)[0].findings] == [
+        "n1,n3 suspect n2",
+        "n1,n3 and n2 suspect each other",
+    ]
+
+
 def test_a_late_node_and_a_wrong_clock_are_detections() -> None:
     history = History()
     delay(history, 1)
