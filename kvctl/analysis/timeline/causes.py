@@ -8,7 +8,7 @@ node is started. Faults outlast it.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import NamedTuple
@@ -24,9 +24,10 @@ from kvctl.engine.operator_events import (
     NodeCrashed,
     OperatorAction,
     OperatorPaused,
+    OperatorStarted,
     OperatorStopped,
 )
-from kvctl_node.protocol.events import FaultLifted, NodeEvent, NodeStarted, WasStalled
+from kvctl_node.protocol.events import FaultLifted, MemberLeft, NodeEvent, NodeStarted, WasStalled
 
 DOWN = "taken down"
 """The `verb` with which `kvctl down` ends a node's outage."""
@@ -82,7 +83,19 @@ def find_causes(events: Sequence[NodeEvent]) -> list[Cause]:
     for action in sorted([*shutdowns, *find_actions(events)], key=attrgetter("at_ms")):
         pairing.add(action)
     pairing.end_unrecorded(math.inf)
+    pairing.end_departed(_departures(events))
     return pairing.causes
+
+
+def _departures(events: Iterable[NodeEvent]) -> dict[str, int]:
+    """Return when each node left the cluster, unless its name has been used again since."""
+    left_ms: dict[str, int] = {}
+    for event in events:
+        if isinstance(event, MemberLeft):
+            left_ms.setdefault(event.member, event.at_ms)
+        elif isinstance(event, OperatorStarted):
+            left_ms.pop(event.member, None)
+    return left_ms
 
 
 class _Pairing:
@@ -175,3 +188,12 @@ class _Pairing:
                 if is_later and (is_start or is_paused):
                     self._end_outages([name], event.at_ms, "started" if is_start else "resumed")
                     break
+
+    def end_departed(self, left_ms: Mapping[str, int]) -> None:
+        """End the outages of the nodes whose removal only their peers have recorded."""
+        for name in [name for name in left_ms if name in self._outages]:
+            cause = self._outages[name]
+            at_ms = max(left_ms[name], cause.at_ms)
+            self._end_outages([name], at_ms, OperatorAction.REMOVE.past_tense)
+            if not cause.is_in_force(cause.at_ms):
+                self.causes.remove(cause)  # It only stopped nodes that had already left.

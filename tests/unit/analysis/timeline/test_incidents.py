@@ -286,6 +286,20 @@ def test_a_late_node_and_a_wrong_clock_are_detections() -> None:
     assert late.text.startswith("n2 is late") and late.at_ms == to_ms(4)
 
 
+def test_a_removal_that_only_the_peers_recorded_leaves_nothing_in_force() -> None:
+    history = History()
+    history.act(KILL, 1, "n4")
+    history.add("n1", 3, "member_left", member="n4")
+    history.add("n1", 30, "member_left", member="n5")
+    history.act(STOP, 31, "n5")
+    (incident,) = summaries(history, [], 99)
+    assert incident.lines()[0].endswith("killed n4, removed after 2s")
+    assert not list(incident.in_force())
+    history.act(START, 60, "n5")
+    history.act(STOP, 61, "n5")
+    assert list(summaries(history, [], 99)[-1].in_force()) == ["n5 is stopped"]
+
+
 def test_a_rebuild_lasts_until_it_finishes() -> None:
     history = History()
     history.act(OperatorAction.WIPE, 1, "n2")
