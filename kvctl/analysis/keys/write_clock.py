@@ -23,8 +23,8 @@ Span = tuple[str, int, int]
 """Consecutive writes of one node, as (node, first, last)."""
 
 
-class WriteClock(msgspec.Struct, frozen=True, kw_only=True):
-    """A set of writes to one key."""
+class WriteClock(msgspec.Struct, frozen=True, kw_only=True, rename={"saw": "version"}):
+    """A set of writes to one key. Recordings store it, so its encoded names must not change."""
 
     saw: Mapping[str, int]
     """The highest counter of each node."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import stat
 from pathlib import Path
@@ -93,6 +94,18 @@ def test_recording_keeps_every_observation_and_replays_from_any_time(tmp_path: P
     assert feed.position_ms == BEGAN_MS
     feed.advance(10**9)
     assert feed.ended
+
+
+def test_stored_sibling_clocks_keep_their_field_names(tmp_path: Path) -> None:
+    record_and_read(tmp_path / "r", all_up())
+    version = {"dot": ["n4", 2], "value": "plum", "enc": "utf-8", "is_cut": False, "bytes": 4}
+    version |= {"written_ms": BEGAN_MS, "clock": {"version": {"n4": 2}, "unseen": [["n4", 1, 1]]}}
+    key = {"key": "cart", "clock": [["n4", 2]], "versions": [version]}
+    with (tmp_path / "r").open("a") as file:
+        print(json.dumps({"type": "conflicts", "at_ms": BEGAN_MS + 5000, "keys": [key]}), file=file)
+    recording = read_recording(tmp_path / "r")
+    clock = recording.between(0, recording.ended_ms)[-1].keys[0].versions[0].clock
+    assert (clock.has_seen(("n4", 2)), clock.has_seen(("n4", 1))) == (True, False)
 
 
 def test_event_rate_is_limited_and_dropped_events_are_counted(tmp_path: Path) -> None:
