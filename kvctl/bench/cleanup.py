@@ -1,8 +1,7 @@
 """Deletion of the keys that benchmarks wrote, without touching a user's keys under `bench/`.
 
 A key's name does not prove that a benchmark wrote it, because a user's `bench/2025/10/17` also has
-the form `bench/RUN/CLIENT/INDEX`. The value must also be one that the benchmark of this or an
-earlier release writes to that key.
+the form `bench/RUN/CLIENT/INDEX`. The value must also be one that a benchmark writes to that key.
 
 A counter has no room for a checksum. Before a client creates its counters, it therefore writes a
 marker key with a checksum next to them. A cleanup deletes only counters that have a marker, and
@@ -14,7 +13,6 @@ The keys of a run that is still in progress are deleted only if the user names t
 from __future__ import annotations
 
 import re
-import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
@@ -33,7 +31,7 @@ from kvctl.transfer.writes.bulk_delete import context_for_delete
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 
 _KEY = re.compile(
-    KEY_PREFIX.encode() + rb"(?P<run>[0-9a-f]{1,8})/[1-9][0-9]*/"
+    KEY_PREFIX.encode() + rb"[0-9a-f]{1,8}/[1-9][0-9]*/"
     rb"(?:(?P<blind>b?)(?:0|[1-9][0-9]*)|%s)" % COUNTERS_MARKER
 )
 HINT_WAIT_S_MAX = 5.0
@@ -171,13 +169,6 @@ def _is_counter(record: KeyRecord) -> bool:
 
 
 def _is_benchmark_value(name: re.Match[bytes], value: bytes) -> bool:
-    sequence, checksum, padding = value[:4], value[4:VALUE_BYTES_MIN], value[VALUE_BYTES_MIN:]
-    if padding.strip(PADDING):
-        return False
-    if checksum == (bytes(4) if name["blind"] else key_checksum(name[0])):
-        return True
-    # In releases up to 0.2.0, the checksum covered the run ID, the key and the rest of the value.
-    # For a blind put, it left out the key.
-    run = int(name["run"], 16).to_bytes(8, "big")
-    key = b"" if name["blind"] else name[0]
-    return checksum == zlib.crc32(run + key + sequence + padding).to_bytes(4, "big")
+    checksum, padding = value[4:VALUE_BYTES_MIN], value[VALUE_BYTES_MIN:]
+    expected = bytes(4) if name["blind"] else key_checksum(name[0])
+    return checksum == expected and not padding.strip(PADDING)

@@ -1,8 +1,8 @@
 """Each node's load history, derived from the request counters in consecutive responses.
 
 The counters are cumulative, so a missed poll loses nothing. A node that exits takes with it the
-counts since its last response. Nodes before release 0.17.0 have no such counters, and their load is
-estimated from a sample of their operations.
+counts since its last response. Old recordings have no such counters, so their load is estimated
+from a sample of the operations.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def _total_counts(response: NodeResponse) -> RequestCounts:
 
 
 def _estimated_sample(node: NodeView, response: NodeResponse) -> LoadSample | None:
-    """Estimate the requests of an older node, which counts them only while it is polled.
+    """Estimate the requests from an old recording, which has only a sample from each poll.
 
     The sample overrepresents failures. The other requests are therefore taken to have succeeded,
     unless the entire sample failed.

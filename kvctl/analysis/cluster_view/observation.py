@@ -237,7 +237,7 @@ class AutoscaleReport(msgspec.Struct, frozen=True, tag="autoscale"):
 
 
 class TrafficErrors(msgspec.Struct, frozen=True, tag="traffic_errors"):
-    """An entry in the recordings of release 0.17.0, which `ClientLoad` has replaced.
+    """An entry in old recordings, which `ClientLoad` has replaced.
 
     It is accepted and ignored, because it has no successes to chart its errors against.
     """

@@ -288,7 +288,7 @@ def _update_repairs(
 ) -> Mapping[tuple[str, str], ComparisonRow]:
     """Return the notable exchanges, including those that turned out not to be after all.
 
-    Nodes before release 0.8.0 report no start time, and may omit the result of an exchange. Their
+    Old recordings have no start time, and may omit the result of an exchange. Their
     running exchanges are dropped rather than taken for interrupted.
     """
     known = {

@@ -40,7 +40,7 @@ class Write(WriteClock, frozen=True, kw_only=True):
     hinted: Mapping[str, str]
     """The target of each hint, keyed by the node that stores the hint."""
     actors: Mapping[str, int] = {}
-    """The highest counter of each actor in the clock. Empty for Paxos, and up to release 0.7.0."""
+    """The highest counter of each actor in the clock. Empty for Paxos, and in old logs."""
     is_retry: bool = False
     """Whether an earlier attempt had stored the write, in which case the clock is incomplete."""
     how: str = ""

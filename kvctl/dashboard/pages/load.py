@@ -196,7 +196,7 @@ class LoadPage(Page):
         title = f"{subject} in the last {format_span(window.span_ms)}"
         histories = [node.load for node in context.view.nodes.values()]
         if not runs and total_load(histories, window).is_estimate:
-            title += " (~ is an estimate for nodes of an older release)"
+            title += " (~ is an estimate from a sample of the requests)"
         _set_title(chart, title)
 
 

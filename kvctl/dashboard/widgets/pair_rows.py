@@ -263,7 +263,7 @@ def with_last_difference(
 
 
 def _ended_ms(exchange: ComparisonRow) -> int:
-    """Return when an exchange ended. Nodes before release 0.8.0 report no start time."""
+    """Return when an exchange ended. An old recording has no start time."""
     return exchange.started_ms + exchange.elapsed_ms or exchange.last_success_ms or 0
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import zlib
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -38,13 +37,6 @@ def test_workload_has_no_errors_and_leaves_no_keys(
     assert not list(cluster.client().scan("bench/"))
 
 
-def value_of_early_releases(run: int, key: bytes) -> bytes:
-    """Return the first value that releases up to 0.2.0 wrote to a key, or to any key if blind."""
-    sequence, padding = (1).to_bytes(4, "big"), b"...."
-    checksum = zlib.crc32(run.to_bytes(8, "big") + key + sequence + padding)
-    return sequence + checksum.to_bytes(4, "big") + padding
-
-
 @pytest.mark.sample("plain")
 @pytest.mark.parametrize("cluster", [(), ("",)], ids=["plain", "linearizable"], indirect=True)
 def test_cleanup_deletes_only_what_a_benchmark_wrote(
@@ -67,8 +59,6 @@ def test_cleanup_deletes_only_what_a_benchmark_wrote(
         client.put(key, value)
     for key in counters:
         client.increment(key)
-    client.put("bench/2a/1/7", value_of_early_releases(0x2A, b"bench/2a/1/7"))
-    client.put("bench/2a/1/b7", value_of_early_releases(0x2A, b""))
     for workload in ("incr", "put --value-size 8", "mixed --put blind"):
         options = f"--workload {workload} --time 20ms --keys 4 --keep"
         assert kvctl("bench", "-c", cluster.name, *options.split()).code == 0
