@@ -120,6 +120,7 @@ STATUS: dict[str, Any] = {
     "missing": [],
     "failing": [],
     "linearizable": [],
+    "problems": [],
     "nodes": [{**NODE, "state": state} for state in NODE_STATES],
 }
 

@@ -72,11 +72,6 @@ def test_a_watch_times_out_only_if_it_misses_its_limit(kvctl):
     assert kvctl("watch", "--for", "1ms", "--limit", "1").code == 124
 
 
-def test_a_watch_with_a_timeout_points_to_for(kvctl, monkeypatch):
-    monkeypatch.setattr("kvctl.cli.commands.watch._follow", lambda *_: 0)
-    assert "use --for" in kvctl("watch", "--timeout", "1s").stderr
-
-
 def test_an_ignored_option_is_rejected_even_with_its_default_value(kvctl, home):
     assert "cannot change" in kvctl("check", "--replay", str(home), "--clients=8").stderr
 

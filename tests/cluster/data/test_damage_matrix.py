@@ -48,6 +48,7 @@ SHARED_FILES = {
         "operator.jsonl*",
         "client-load.jsonl*",
     ),
+    "history": ("history/ledger.*",),
     "lost+found": ("lost+found/*/*",),
 }
 """Patterns relative to the cluster's directory."""
@@ -326,6 +327,7 @@ def test_every_file_name_in_the_layout_has_a_kind() -> None:
     node_files = {value for name, value in vars(node_layout).items() if name.endswith("_FILE")}
     node_files -= directory._KVCTL_ENTRIES  # The nodes also read some of the cluster's files.
     folders = {"keys", "watches", node_layout.NODES_FOLDER, directory.REMOVED_FOLDER, "lost+found"}
+    folders |= {"history", "dashboard-warnings"}
     for names, kinds in ((node_files, NODE_FILES), (directory._KVCTL_ENTRIES, SHARED_FILES)):
         patterns = [pattern for group in kinds.values() for pattern in group]
         unlisted = {name for name in names if not any(fnmatch(name, each) for each in patterns)}

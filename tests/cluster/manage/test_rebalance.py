@@ -46,7 +46,8 @@ def test_bootstrap_and_decommission_are_transparent_to_clients() -> None:
         assert all(count.result(timeout=30) for count in counts)
         assert abs(shares["n4"] - 1 / 3) < 0.01
         assert cluster.nodes == ("n2", "n3", "n4")
-        assert not list(cluster.directory.path.glob("*/n1*/")), "n1's data should be gone"
+        left = {path.parent.name for path in cluster.directory.path.glob("*/n1*/")}
+        assert left == {"history"}, "n1's data should be gone, and only its events should remain"
 
         cluster.remove_node(lost=True)
         assert len(cluster.running_pids()) == 3, "no names must not mean all nodes"

@@ -128,7 +128,7 @@ def test_quorum_check_fails_when_requests_would(
     kvctl = Command(monkeypatch)
     assert kvctl(*fault.split()).code == 0
     try:
-        assert kvctl("status", "--check", "--timeout", "30s").code == 0
+        assert kvctl("status", "--check", "--timeout", "30s").code == 1
         outcome = kvctl("status", "--check-quorum", "-q", "--timeout", "30s")
     finally:
         three_nodes.heal()

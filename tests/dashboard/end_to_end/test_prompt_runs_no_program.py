@@ -30,12 +30,8 @@ def test_the_prompt_has_no_command_that_can_run_a_program() -> None:
 
 @pytest.mark.parametrize("line", [*program_commands(Path("ran")), "config edit", "run s.toml"])
 def test_a_typed_program_is_refused(line: str) -> None:
-    view, pages = view_after(*all_up()), ["load"]
-    if line.removeprefix("kvctl ").startswith("load"):  # It is also the name of a page.
-        assert parse_command(line, view, pages) == "app.show_page('load')"
-    else:
-        with pytest.raises(InvalidRequestError):
-            parse_command(line, view, pages)
+    with pytest.raises(InvalidRequestError):
+        parse_command(line, view_after(*all_up()), ["load"])
 
 
 async def type_in_a_tab(port: int, token: str, lines: list[str]) -> None:
