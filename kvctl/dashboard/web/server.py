@@ -6,8 +6,8 @@ This module requires the optional `textual-serve` package.
 from __future__ import annotations
 
 import asyncio
+import os
 import secrets
-import shlex
 import signal
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -24,7 +24,6 @@ from kvctl.dashboard.web.origin_policy import (
     rewrite_page,
     security_headers,
 )
-from kvctl.paths.process_info import process_arguments
 from kvctl_node.errors import StoreError
 
 SHUTDOWN_S = 1.0
@@ -43,7 +42,8 @@ class GuardedServer(Server):
             f"exec {command}", host=HOST, port=port, title=title, public_url=PLACEHOLDER_URL
         )
         self._check = check
-        self._arguments = shlex.split(command)[1:]
+        self._inherited_children = set(psutil.Process().children())
+        """The jobs of a shell that this process replaced."""
         self._token = secrets.token_hex(24)
         self.url = f"http://{HOST}:{port}/?token={self._token}"
 
@@ -61,17 +61,22 @@ class GuardedServer(Server):
 
     async def on_shutdown(self, app: web.Application) -> None:
         """Ask each tab's process to quit, and wait until all have finished their actions."""
-        for tab in self._tabs():
-            with suppress(psutil.NoSuchProcess):
-                tab.terminate()
-        while self._tabs():
+        asked: set[psutil.Process] = set()
+        while tabs := set(self._tabs()):
+            # A request that was already accepted can still start a tab.
+            for tab in tabs - asked:
+                with suppress(psutil.NoSuchProcess):
+                    tab.terminate()
+            asked |= tabs
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     def _tabs(self) -> list[psutil.Process]:
+        """Return the tabs' processes, including those that have yet to execute their command."""
         tabs = []
-        for child in psutil.Process().children():
-            with suppress(psutil.NoSuchProcess):
-                if process_arguments(child)[1:] == self._arguments:
+        for child in set(psutil.Process().children()) - self._inherited_children:
+            with suppress(psutil.NoSuchProcess, ProcessLookupError):
+                # As a container's first process, the server also adopts the detached nodes.
+                if os.getsid(child.pid) == os.getsid(0) and child.status() != psutil.STATUS_ZOMBIE:
                     tabs.append(child)
         return tabs
 

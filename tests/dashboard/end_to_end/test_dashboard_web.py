@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 
@@ -170,6 +171,18 @@ except KeyboardInterrupt:
     sys.exit(130)
 """
 UNRESPONSIVE_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
+
+
+def test_shutdown_also_stops_a_tab_that_was_still_starting(monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("textual_serve")
+    from kvctl.dashboard.web.server import GuardedServer
+
+    early, late = Mock(), Mock()
+    server = GuardedServer("dashboard", port=1, title="kvctl", check=dict)
+    monkeypatch.setattr(server, "_tabs", Mock(side_effect=[[early], [early, late], [late], []]))
+    monkeypatch.setattr("kvctl.dashboard.web.server._POLL_INTERVAL_S", 0)
+    asyncio.run(server.on_shutdown(Mock()))
+    assert (early.terminate.call_count, late.terminate.call_count) == (1, 1)
 
 
 @pytest.mark.ci
