@@ -243,7 +243,7 @@ class Case:
     profile: Profile = default_profile
     needs: Callable[[Options], object] = lambda options: True
     """A condition without which a seed cannot catch the mutant. It only saves time."""
-    seeds_max = 1000
+    seeds_max = 2000
 
     def options(self, seed: int) -> Options:
         return self.profile(draw_options(seed))
