@@ -119,7 +119,7 @@ def test_fault_that_is_healed_on_a_dead_node_ends_in_the_events(
         cluster.heal()
     events = documents(kvctl("events", "--kind", "fault_lifted", "-o", "jsonl"))
     reporters = [{event["node"] for event in events if event["fault"] == id_} for id_ in faults]
-    assert reporters == [{"(operator)"}, {"n1", "n3"}]
+    assert reporters == [{"(operator)"}, {"(operator)", "n1", "n3"}]
 
 
 def test_timed_fault_expires_without_a_kvctl_process(

@@ -6,10 +6,12 @@ import pytest
 
 import kvctl
 from kvctl.errors import ExitCode
+from kvctl.transfer.writes.backpressure import BULK_IN_FLIGHT
 from kvctl_node.config.loader import load_config
 from tests.cli.cli_run import Command
 
-RECORDS = 300
+RECORDS = 2 * BULK_IN_FLIGHT
+"""More than one window, because a node admits a whole frame before it has a backlog."""
 
 
 @pytest.mark.ci

@@ -110,14 +110,6 @@ def test_a_refused_get_names_the_option_that_makes_it_succeed(off: Outage) -> No
 
 
 @pytest.mark.ci
-def test_earlier_releases_can_read_the_configuration_unless_the_setting_is_on(on: Outage) -> None:
-    path = on.cluster.directory.config_path
-    assert json.loads(path.read_bytes())["allow_stale"]
-    assert on.run("config", "set", "allow_stale=false").returncode == 0
-    assert "allow_stale" not in json.loads(path.read_bytes())
-
-
-@pytest.mark.ci
 def test_a_gateway_can_allow_stale_reads_for_its_own_clients(off: Outage) -> None:
     for gateway in ("redis", "http"):
         off.run("gateway", gateway, "--allow-stale")

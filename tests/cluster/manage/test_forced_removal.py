@@ -60,7 +60,7 @@ def test_removed_nodes_reject_writes_and_say_how_to_go_on(sh: Shell) -> None:
     assert all("node rm n1 n2 n3 --lost`" in output for output in outputs)
     report = sh("status -o table")
     assert report.count("--lost`") == 1 and "\nn4, n5: blocked" in report
-    assert re.findall(r"^kvctl_accepts_writes.* (.)$", sh("metrics"), re.M) == ["0", "0"]
+    assert re.findall(r"^kvctl_accepts_writes.* (.+)$", sh("metrics"), re.M) == ["0.0", "0.0"]
     sh("status --check-quorum", code=1)
     sh("up; put order paid")
 

@@ -59,8 +59,8 @@ def test_node_with_many_sstables_stays_within_its_fd_budget() -> None:
 
 def run_with_fd_limit(home: Path, limit: int, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-m", "kvctl", "-c", "few", *arguments],
-        env={**os.environ, "KVCTL_HOME": str(home)},
+        [sys.executable, "-m", "kvctl", *arguments],
+        env={**os.environ, "KVCTL_HOME": str(home), "KVCTL_CLUSTER": "few"},
         preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit)),
         capture_output=True,
         text=True,

@@ -60,9 +60,8 @@ def test_status_names_the_nodes_whose_hints_are_held() -> None:
     lab = Lab("hints hold")
     lab.succeed("kill n2")
     lab.succeed("start n2")  # A restart ends the node's hold.
-    result = lab.kvctl("status --check")
-    assert result.code == ExitCode.DONE
-    assert "paused on n1, n3; run `kvctl hints release`" in result.stderr
+    assert lab.kvctl("status --check").code == ExitCode.DONE
+    assert "paused on n1, n3; run `kvctl hints release`" in lab.kvctl("status").stderr
     lab.succeed("hints release")
     assert "paused" not in lab.kvctl("status").stderr
 
