@@ -16,7 +16,6 @@ import psutil
 from aiohttp import web
 from textual_serve.server import Server
 
-from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.dashboard.web.origin_policy import (
     HOST,
     PLACEHOLDER_URL,
@@ -24,6 +23,7 @@ from kvctl.dashboard.web.origin_policy import (
     rewrite_page,
     security_headers,
 )
+from kvctl.errors import Terminated
 from kvctl_node.errors import StoreError
 
 SHUTDOWN_S = 1.0
@@ -119,16 +119,24 @@ class GuardedServer(Server):
 
 
 def run_server(server: GuardedServer, announce: Callable[[str], None]) -> None:
-    """Serve until a signal arrives, and then raise `KeyboardInterrupt`."""
-    with interrupt_on_termination(signal.SIGINT):
-        web.run_app(
-            server.make_app(),
-            host=HOST,
-            port=server.port,
-            # aiohttp calls this once the server is listening.
-            print=lambda *_: announce(server.url),
-            # Open tabs never disconnect on their own, so do not wait long for them.
-            shutdown_timeout=SHUTDOWN_S,
-            handle_signals=False,
-        )
-        raise KeyboardInterrupt  # aiohttp caught the original one to shut down.
+    """Serve until a signal arrives, and then raise `Terminated`."""
+    raise Terminated(asyncio.run(_serve_until_signal(server, announce)))
+
+
+async def _serve_until_signal(server: GuardedServer, announce: Callable[[str], None]) -> int:
+    """Return the first signal's number after the shutdown, which later signals cannot interrupt."""
+    # An ordinary signal handler would raise inside a request's handler, which could then wait for
+    # its tab forever.
+    signals = asyncio.Queue[int]()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # as under `nohup`
+            asyncio.get_running_loop().add_signal_handler(number, signals.put_nowait, number)
+    # Open tabs never disconnect on their own, so do not wait long for them.
+    runner = web.AppRunner(await server.make_app(), shutdown_timeout=SHUTDOWN_S)
+    await runner.setup()
+    try:
+        await web.TCPSite(runner, HOST, server.port).start()
+        announce(server.url)
+        return await signals.get()
+    finally:
+        await runner.cleanup()

@@ -170,6 +170,15 @@ try:
 except KeyboardInterrupt:
     sys.exit(130)
 """
+SIGNAL_DURING_A_REPLY = """
+import signal
+from aiohttp.web import WebSocketResponse
+send_json = WebSocketResponse.send_json
+async def send_and_interrupt(*arguments):
+    await send_json(*arguments)
+    signal.raise_signal(signal.SIGINT)
+WebSocketResponse.send_json = send_and_interrupt
+"""
 UNRESPONSIVE_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
 
 
@@ -186,14 +195,17 @@ def test_shutdown_also_stops_a_tab_that_was_still_starting(monkeypatch: pytest.M
 
 
 @pytest.mark.ci
-def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
+@pytest.mark.parametrize("preamble", ["", SIGNAL_DURING_A_REPLY], ids=["idle", "during a reply"])
+def test_ctrl_c_stops_the_server_while_a_tab_is_open(preamble: str) -> None:
     pytest.importorskip("textual_serve")
     import aiohttp
 
     [port] = free_ports(1)
     command = shlex.join([sys.executable, "-c", UNRESPONSIVE_TAB])
     server = subprocess.Popen(
-        [sys.executable, "-c", SERVER, command, str(port)], stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", preamble + SERVER, command, str(port)],
+        stdout=subprocess.PIPE,
+        text=True,
     )
 
     async def interrupt_with_an_open_tab(token: str) -> None:
@@ -203,7 +215,8 @@ def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
         ):
             await tab.send_json(["ping", 1])
             assert await tab.receive_json() == ["pong", 1]
-            server.send_signal(signal.SIGINT)
+            if not preamble:
+                server.send_signal(signal.SIGINT)
             assert await asyncio.to_thread(server.wait, DEADLINE_S) == 130
 
     assert server.stdout
