@@ -23,7 +23,7 @@ from kvctl.cluster.lifecycle import sidecars
 from kvctl.cluster.lifecycle.up_down import run_scheduled_action
 from kvctl.cluster.membership.manager import Members
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.cluster_check import check_cluster
+from kvctl.cluster.monitoring.cluster_check import assess_cluster
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.cluster.repair import Replicas
 from kvctl.cluster.state.autoscale import AutoscaleDocument
@@ -848,7 +848,7 @@ class Cluster:
         """
         with self._open() as engine:
             engine.inspect_keyspace(keyspace)
-            return check_cluster(engine, timeout_s=timeout_s).status
+            return assess_cluster(engine, timeout_s=timeout_s).status
 
     def wait(self, condition: str, *, timeout_s: float = 30.0) -> float:
         """Wait until a condition holds, as `kvctl wait` does, and return the seconds waited.

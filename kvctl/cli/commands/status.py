@@ -14,7 +14,7 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.hint_states import REMEDIES, HintState
-from kvctl.cluster.monitoring.cluster_check import ClusterCheck, check_cluster
+from kvctl.cluster.monitoring.cluster_check import ClusterCheck, assess_cluster
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.reports import UP, ClusterStatus, NodeStatus, describe_unavailable
@@ -79,7 +79,7 @@ def status(
     is_check = check or check_quorum
     timeout_s = run.options.timeout or (CHECK_TIMEOUT_S if is_check else STATUS_TIMEOUT_S)
     while True:
-        result = check_cluster(run.engine, timeout_s=timeout_s)
+        result = assess_cluster(run.engine, timeout_s=timeout_s)
         report = result.status
         # A probe would wait for the nodes that do not respond, and those are reported anyway.
         should_probe = report.is_all_up and Capability.GATEWAY in run.engine.capabilities

@@ -16,7 +16,7 @@ from kvctl_node.errors import StoreError
 
 
 class ClusterCheck(NamedTuple):
-    """The result of `check_cluster`."""
+    """The result of `assess_cluster`."""
 
     status: ClusterStatus
     """The engine's report, including the assessment."""
@@ -25,7 +25,7 @@ class ClusterCheck(NamedTuple):
     """What clients can do. It is empty if there is nothing to report."""
 
 
-def check_cluster(engine: Engine, *, timeout_s: float) -> ClusterCheck:
+def assess_cluster(engine: Engine, *, timeout_s: float) -> ClusterCheck:
     """Poll and assess the nodes. The ring is fetched only if a quorum could be missing."""
     status, config = engine.status(timeout_s=timeout_s), engine.config
     assessment = assess_status(status, config)

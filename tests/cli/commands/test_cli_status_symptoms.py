@@ -13,7 +13,7 @@ import pytest
 
 from kvctl.cli.diagnosis import name_the_cause
 from kvctl.cluster.hint_states import HintDiagnoser
-from kvctl.cluster.monitoring.cluster_check import check_cluster
+from kvctl.cluster.monitoring.cluster_check import assess_cluster
 from kvctl.demos.command_executor import run_on_engine
 from kvctl.extensions.gateways.http.health import check_health
 from kvctl.extensions.lab.engine.cluster import LabEngine
@@ -101,7 +101,7 @@ def test_the_checks_follow_from_the_symptoms(cause: Cause, problem: str, lacks_q
     for option, fails in (("--check", bool(problem)), ("--check-quorum", lacks_quorum)):
         result = run_on_engine(engine, ["status", option], b"")
         assert (result.code, bool(result.stderr)) == (int(fails), fails), result.stderr
-    report = check_cluster(engine, timeout_s=1).status
+    report = assess_cluster(engine, timeout_s=1).status
     assert report.healthy == (not problem)
     assert "; ".join(report.problems).startswith(problem)
     health = asyncio.run(check_health(SimulatedPoller(cluster), engine.config))
