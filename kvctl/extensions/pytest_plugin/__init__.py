@@ -145,6 +145,8 @@ def pytest_fixture_setup(
     # `--setup-plan` provides no value, and a project may override the fixture with a mock.
     if is_provider and issubclass(type(value), kvctl.Cluster):
         uses.provide(fixturedef, request, cast("Cluster", value))
+    elif is_provider and not uses.clusters:
+        uses.selection.end_test()
     return value
 
 
@@ -264,11 +266,19 @@ def _declared_cluster_fixture(item: pytest.Item) -> str | None:
 
 
 def _named_cluster_of(item: pytest.Item, fixture: str) -> str | None:
-    """Return the name of a fixture's cluster, if its location depends on `KVCTL_HOME`."""
+    """Return the name of a fixture's cluster, if its location may depend on `KVCTL_HOME`.
+
+    A project's own definition of the fixture could open any cluster. The fixture's name is then a
+    placeholder, so that a premature `connect()` fails instead of reaching the everyday cluster.
+    """
     # A client fixture does not declare its cluster fixture, so the test's definitions may lack it.
     node: Any = item if pytest.version_tuple >= (8, 1) else item.nodeid
-    definitions = item.session._fixturemanager.getfixturedefs(fixture, node)
-    return NAMED_CLUSTERS.get(definitions[-1].func) if definitions else None
+    for definition in reversed(item.session._fixturemanager.getfixturedefs(fixture, node) or ()):
+        if definition.func in CLUSTER_FIXTURES or "kvctl_cluster_factory" in definition.argnames:
+            return NAMED_CLUSTERS.get(definition.func)
+        if fixture not in definition.argnames:  # Otherwise, it extends the previous definition.
+            return fixture
+    return None
 
 
 def _cluster_fixture_of(fixture: pytest.FixtureDef[Any]) -> str | None:

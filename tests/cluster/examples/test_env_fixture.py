@@ -145,6 +145,14 @@ def test_client(module_app, writes_at_teardown, app, other_client, other_proc):
     assert os.environ["REDIS_URL"] == "inherited"
     assert not other_proc.gateway().running
 
+class TestExtendedFixture:
+    @pytest.fixture
+    def kvctl_cluster(self, kvctl_cluster):
+        return kvctl_cluster
+
+    def test_starts_first(self, app, kvctl_cluster):
+        assert kvctl_cluster.client().get("seed").found
+
 def test_no_cluster(untouched):
     pass
 
@@ -205,8 +213,7 @@ import os
 import kvctl, pytest
 from kvctl.extensions.pytest_plugin import factories
 
-named_proc = factories.kvctl_proc(name="shop", nodes=1)
-named_client = factories.kvctl_client("named_proc")
+{definition}
 
 @pytest.fixture(scope="session", autouse=True)
 def own_home():
@@ -218,15 +225,25 @@ def own_home():
 def early_selection():
     return os.environ["KVCTL_CLUSTER"]
 
-def test_named(early_selection, named_client):
-    assert early_selection == "shop"
+def test_named(early_selection, kvctl_client):
+    assert early_selection == "{early_selection}"
     with kvctl.connect() as client:
         client.put("real", "test")
-    assert named_client.get("real").value == b"test"
+    assert kvctl_client.get("real").value == b"test"
 
 def test_no_cluster():
     assert os.environ["KVCTL_HOME"] == os.environ["OWN_HOME"]
     assert "KVCTL_CLUSTER" not in os.environ
+"""
+FROM_FACTORY = """
+named_proc = factories.kvctl_proc(name="shop", nodes=1)
+kvctl_client = factories.kvctl_client("named_proc")
+"""
+OVERRIDE = """
+@pytest.fixture(scope="session")
+def kvctl_proc():
+    with kvctl.Cluster(name="shop", nodes=1) as cluster:
+        yield cluster
 """
 
 
@@ -256,10 +273,20 @@ def test_an_application_reaches_the_test_cluster_and_not_the_everyday_one(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("definition", "early_selection"),
+    [(FROM_FACTORY, "shop"), (OVERRIDE, "kvctl_proc")],
+    ids=["factory", "override"],
+)
 def test_a_named_cluster_is_in_the_home_that_an_earlier_fixture_sets(
-    project: Project, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    project: Project,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    definition: str,
+    early_selection: str,
 ) -> None:
-    project.write("tests/test_app.py", NAMED)
+    source = NAMED.format(definition=definition, early_selection=early_selection)
+    project.write("tests/test_app.py", source)
     monkeypatch.setenv("OWN_HOME", str(tmp_path / "own"))
     with kvctl.Cluster(name="shop", home=tmp_path / "home", nodes=1) as everyday:
         try:
