@@ -6,10 +6,11 @@ from collections.abc import Iterable, Iterator
 
 from kvctl.analysis.event_format import of_type
 from kvctl.analysis.timeline.incidents import Incident
-from kvctl.analysis.timeline.transfers import find_transfers
+from kvctl.analysis.timeline.transfers import Transfer, find_transfers
 from kvctl.engine.operator_events import OperatorRemoved, OperatorWiped
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.events import (
     GainStarted,
     HintDelivered,
@@ -79,7 +80,7 @@ def describe_repairs(incident: Incident) -> Iterator[str]:
         yield f"{pluralize(delivered, 'hint')} delivered"
     if dropped := sum(event.count for event in of_type(HintDropped, incident.events)):
         yield f"{pluralize(dropped, 'hint')} dropped"
-    transfers = find_transfers(incident.events)
+    transfers = _without_first_rebuilds(find_transfers(incident.events))
     for kind, past, present in _TRANSFER_VERBS:
         own = [transfer for transfer in transfers if isinstance(transfer.start, kind)]
         if finished := [transfer.start for transfer in own if transfer.is_finished]:
@@ -89,3 +90,17 @@ def describe_repairs(incident: Incident) -> Iterator[str]:
             yield f"{format_names(unfinished)} still {present}"
     if repaired := sum(event.count for event in of_type(KeysRepaired, incident.events)):
         yield f"{pluralize(repaired, 'key')} repaired"
+
+
+def _without_first_rebuilds(transfers: list[Transfer]) -> list[Transfer]:
+    """Omit the rebuild of a joining node's new disk, whose ranges count as streamed."""
+    joining = {item.start.node for item in transfers if isinstance(item.start, GainStarted)}
+    return [
+        item
+        for item in transfers
+        if not (
+            isinstance(item.start, RebuildStarted)
+            and item.start.reason == RebuildReason.NEW_DISK
+            and item.start.node in joining
+        )
+    ]

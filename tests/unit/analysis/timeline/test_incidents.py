@@ -19,6 +19,7 @@ from kvctl.analysis.timeline.incidents import find_incidents
 from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from kvctl.processes.client_load import ClientLoad
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from tests.unit.analysis.timeline.incidents import History, to_ms, two_kills
 
 KILL, START, STOP = OperatorAction.KILL, OperatorAction.START, OperatorAction.STOP
@@ -318,6 +319,21 @@ def test_a_rebuild_lasts_until_it_finishes() -> None:
     assert blocks(history) == [
         ["59s wiped n2", UNMEASURED, "recovery n2 rebuilt 600 ranges; 40 keys repaired"]
     ]
+
+
+def test_the_ranges_of_a_joining_node_count_once() -> None:
+    history = History()
+    history.add(OPERATOR, 1, "change_requested", joining=["n4"], requested_by="dashboard")
+    for node, reason in (("n2", "NEW_DISK"), ("n3", "WIPED"), ("n4", "NEW_DISK")):
+        history.add(node, 2, "rebuild_started", reason=RebuildReason[reason].value, partitions=9)
+        history.add(node, 3, "rebuild_finished")
+    for node in ("n3", "n4"):
+        history.add(node, 2, "gain_started", partitions=7)
+        history.add(node, 4, "gain_finished")
+    [summary] = summaries(history, [], 99)
+    assert dict(summary.facts())["recovery"].endswith(
+        "n2,n3 rebuilt 18 ranges; n3,n4 streamed 14 ranges"
+    )
 
 
 @pytest.mark.parametrize(
