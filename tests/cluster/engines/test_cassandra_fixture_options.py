@@ -18,17 +18,19 @@ kvctl_set =
     b=ini
 """
 TEST = """\
-from unittest.mock import MagicMock
-import kvctl
+from unittest.mock import Mock
+import kvctl, pytest
 
 def test_arguments(kvctl_cluster_factory, monkeypatch, pytestconfig):
-    monkeypatch.setattr(kvctl, "Cluster", cluster := MagicMock())
-    kvctl_cluster_factory(settings={"c": True})
+    monkeypatch.setattr(kvctl, "Cluster", cluster := Mock(side_effect=NotImplementedError))
+    with pytest.raises(NotImplementedError):
+        kvctl_cluster_factory(settings={"c": True})
     given = cluster.call_args.kwargs
     assert given["cassandra_version"] == "4.1"
     assert given["schema"] == pytestconfig.rootpath / "db" / "shop.cql"
     assert given["settings"] == {"a": " [1, 2]", "b": "option", "c": True}
-    kvctl_cluster_factory(engine="builtin")
+    with pytest.raises(NotImplementedError):
+        kvctl_cluster_factory(engine="builtin")
     assert "schema" not in cluster.call_args.kwargs
 """
 
