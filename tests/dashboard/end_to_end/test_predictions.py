@@ -71,7 +71,7 @@ SEEDS = range(-(-len(FAULTS) // FAULTS_PER_SEED))
 
 def shown_share(header: str, letter: str, verb: str) -> int:
     """Return the percentage of keys that the header says a side can `read` or `write`."""
-    clause = re.search(rf"(?:side \w|clients) can [a-z ]*{verb}[^;│]*", header)
+    clause = re.search(rf"(?:side \w|clients) can [a-z ]*({verb}|use)[^;│]*", header)
     share = clause and re.search(rf"{letter and f'side {letter} '}\D*(\d+)%", clause[0])
     return int(share[1]) if share else 100
 
