@@ -92,13 +92,16 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
     """Provide the test's cluster before its other fixtures, which may connect to it.
 
     A named cluster waits for its turn, because an earlier fixture may set `KVCTL_HOME`. Otherwise,
-    the reset would erase the user's own cluster of that name.
+    the reset would erase the user's own cluster of that name. So does a project's replacement for
+    one of these fixtures, which could open any cluster.
     """
     uses = item.config.stash[USES]
     uses.begin_test()
     if not isinstance(item, pytest.Function) or not (name := _declared_cluster_fixture(item)):
         return (yield)
-    if cluster_name := _named_cluster_of(item, name):
+    if (definition := _builtin_definition(item, name)) is None:
+        return (yield)
+    if cluster_name := NAMED_CLUSTERS.get(definition):
         uses.selection.select_name(cluster_name)
         return (yield)
     declared = item.fixturenames
@@ -145,8 +148,6 @@ def pytest_fixture_setup(
     # `--setup-plan` provides no value, and a project may override the fixture with a mock.
     if is_provider and issubclass(type(value), kvctl.Cluster):
         uses.provide(fixturedef, request, cast("Cluster", value))
-    elif is_provider and not uses.clusters:
-        uses.selection.end_test()
     return value
 
 
@@ -265,19 +266,15 @@ def _declared_cluster_fixture(item: pytest.Item) -> str | None:
     return None
 
 
-def _named_cluster_of(item: pytest.Item, fixture: str) -> str | None:
-    """Return the name of a fixture's cluster, if its location may depend on `KVCTL_HOME`.
-
-    A project's own definition of the fixture could open any cluster. The fixture's name is then a
-    placeholder, so that a premature `connect()` fails instead of reaching the everyday cluster.
-    """
+def _builtin_definition(item: pytest.Item, fixture: str) -> Callable[..., object] | None:
+    """Return kvctl's function for a cluster fixture, or None if the project has replaced it."""
     # A client fixture does not declare its cluster fixture, so the test's definitions may lack it.
     node: Any = item if pytest.version_tuple >= (8, 1) else item.nodeid
     for definition in reversed(item.session._fixturemanager.getfixturedefs(fixture, node) or ()):
-        if definition.func in CLUSTER_FIXTURES or "kvctl_cluster_factory" in definition.argnames:
-            return NAMED_CLUSTERS.get(definition.func)
+        if definition.func in CLUSTER_FIXTURES or definition.func.__module__ == __name__:
+            return definition.func
         if fixture not in definition.argnames:  # Otherwise, it extends the previous definition.
-            return fixture
+            break
     return None
 
 

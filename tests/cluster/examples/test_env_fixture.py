@@ -223,10 +223,10 @@ def own_home():
 
 @pytest.fixture
 def early_selection():
-    return os.environ["KVCTL_CLUSTER"]
+    return os.environ.get("KVCTL_CLUSTER")
 
 def test_named(early_selection, kvctl_client):
-    assert early_selection == "{early_selection}"
+    assert early_selection == {early_selection!r}
     with kvctl.connect() as client:
         client.put("real", "test")
     assert kvctl_client.get("real").value == b"test"
@@ -244,6 +244,11 @@ OVERRIDE = """
 def kvctl_proc():
     with kvctl.Cluster(name="shop", nodes=1) as cluster:
         yield cluster
+"""
+OVERRIDE_WITH_FACTORY = """
+@pytest.fixture
+def kvctl_proc(kvctl_cluster_factory):
+    return kvctl_cluster_factory(name="shop", nodes=1)
 """
 
 
@@ -275,15 +280,15 @@ def test_an_application_reaches_the_test_cluster_and_not_the_everyday_one(
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("definition", "early_selection"),
-    [(FROM_FACTORY, "shop"), (OVERRIDE, "kvctl_proc")],
-    ids=["factory", "override"],
+    [(FROM_FACTORY, "shop"), (OVERRIDE, None), (OVERRIDE_WITH_FACTORY, None)],
+    ids=["factory", "override", "override with a factory"],
 )
 def test_a_named_cluster_is_in_the_home_that_an_earlier_fixture_sets(
     project: Project,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     definition: str,
-    early_selection: str,
+    early_selection: str | None,
 ) -> None:
     source = NAMED.format(definition=definition, early_selection=early_selection)
     project.write("tests/test_app.py", source)
