@@ -59,11 +59,17 @@ class ParsedArgs(NamedTuple):
 
 
 def split_words(line: str) -> list[str]:
-    """Split a line into words, without its comment. Raise `StepError` if its quoting is invalid."""
+    """Split a line into words of text, without its comment, or raise `StepError`."""
     try:
-        return split_command_line(line)
+        words = split_command_line(line)
+        " ".join(words).encode()
     except InvalidRequestError as error:
         raise StepError(error.message, hint=error.hint) from error
+    except UnicodeEncodeError as error:
+        raise StepError(
+            "the step is not valid UTF-8", hint="use text for the lab's keys and values"
+        ) from error
+    return words
 
 
 def parse_args(usage: str, argv: Sequence[str]) -> ParsedArgs:

@@ -299,6 +299,8 @@ def test_invalid_redo_step_stays_on_the_redo_stack() -> None:
         ("cluster nodes=x", "nodes must be a non-negative integer", ""),
         ("cluster r=9", "R must be between 1 and N=3", ""),
         ("set w=9", "W must be between 1 and N=3", ""),
+        (r"put cart $'\xff'", "not valid UTF-8", "use text"),
+        (r"get $'\xff'", "not valid UTF-8", "use text"),
         ("retry", "the client has no request to retry", "put"),
         ("get cart --repair soon", "unknown read repair mode 'soon'", "blocking"),
         ("crash n1\nrestore n1", "n1 has no backup", "`backup n1`"),
