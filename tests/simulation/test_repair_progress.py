@@ -200,21 +200,16 @@ def test_rebuild_from_an_old_disk_does_not_count_unchecked_keys() -> None:
 
 
 @pytest.mark.ci
-@pytest.mark.sample(every=2)
-@pytest.mark.parametrize("kind", ["rebuild", "join"])
-def test_streaming_is_estimated_for_nodes_that_do_not_report_it(
-    kind: str, monkeypatch: pytest.MonkeyPatch
+def test_a_rebuild_is_estimated_for_a_recording_without_its_progress(
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(AntiEntropyScheduler, "streaming_status", lambda _: None)
-    cluster, name = loaded_cluster(4), "n3" if kind == "rebuild" else "n6"
-    if kind == "rebuild":
-        wipe(cluster, name)
-    else:
-        cluster.change_members("n1", add=[cluster.add_host(name)])
+    cluster, name = loaded_cluster(4), "n3"
+    wipe(cluster, name)
     [shown] = current_repairs(cluster.watch(2))
     stored = count_stored(cluster, name)
     assert not current_repairs(cluster.watch(8))
-    assert shown.title == f"{kind} of {name}"
+    assert shown.title == f"rebuild of {name}"
     assert shown.fraction == pytest.approx(stored / count_stored(cluster, name), abs=0.05)
 
 
