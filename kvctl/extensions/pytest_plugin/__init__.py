@@ -271,8 +271,9 @@ def _builtin_definition(item: pytest.Item, fixture: str) -> Callable[..., object
     # A client fixture does not declare its cluster fixture, so the test's definitions may lack it.
     node: Any = item if pytest.version_tuple >= (8, 1) else item.nodeid
     for definition in reversed(item.session._fixturemanager.getfixturedefs(fixture, node) or ()):
-        if definition.func in CLUSTER_FIXTURES or definition.func.__module__ == __name__:
-            return definition.func
+        function: Callable[..., object] = definition.func
+        if function in CLUSTER_FIXTURES or function.__module__ == __name__:
+            return function
         if fixture not in definition.argnames:  # Otherwise, it extends the previous definition.
             break
     return None
