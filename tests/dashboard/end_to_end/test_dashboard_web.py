@@ -12,6 +12,7 @@ import subprocess
 import sys
 from unittest.mock import Mock
 
+import psutil
 import pytest
 
 from kvctl.dashboard.web import launch, origin_policy
@@ -222,6 +223,8 @@ def test_ctrl_c_stops_the_server_while_a_tab_is_open(preamble: str) -> None:
     assert server.stdout
     try:
         [token] = re.findall(rf":{port}/\?token=(\w+)", server.stdout.readline())
+        listeners = psutil.Process(server.pid).net_connections()
+        assert [listener.laddr for listener in listeners] == [("127.0.0.1", port)]
         asyncio.run(interrupt_with_an_open_tab(token))
     finally:
         server.kill()
