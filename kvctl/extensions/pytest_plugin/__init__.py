@@ -91,9 +91,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
     """Provide the test's cluster before its other fixtures, which may connect to it.
 
-    A named cluster waits for its turn, because an earlier fixture may set `KVCTL_HOME`. Otherwise,
-    the reset would erase the user's own cluster of that name. So does a project's replacement for
-    one of these fixtures, which could open any cluster.
+    A named cluster, or a project's replacement for a cluster fixture, starts in pytest's usual
+    order, because an earlier fixture may set `KVCTL_HOME`. If it started first, it could open the
+    user's own cluster of that name, which the reset would erase.
     """
     uses = item.config.stash[USES]
     uses.begin_test()
