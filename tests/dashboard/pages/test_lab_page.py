@@ -291,6 +291,43 @@ def test_a_saved_run_can_be_reopened_and_never_overwrites_a_file(
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize(
+    ("typed", "saved", "argument"),
+    [
+        ("my run.lab", "my run.lab", "'./my run.lab'"),
+        ("'a;b.lab'", "a;b.lab", "'./a;b.lab'"),
+        ("-x.lab", "-x.lab", "./-x.lab"),
+        ("grade", "grade", "./grade"),
+        ("~/run.lab", "home/run.lab", "./home/run.lab"),
+    ],
+)
+def test_the_command_that_reopens_a_saved_run_can_be_pasted(
+    typed: str, saved: str, argument: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", "home")
+    Path("home").mkdir()
+
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        lab.app.interpreter.run(f"save {typed}")
+        await lab.settle()
+        assert f"`kvctl lab {argument}`" in lab.notice
+        assert Path(saved).read_text(encoding="utf-8") == run.text
+
+    run_in_lab(scenario)
+
+
+@pytest.mark.ci
+def test_a_file_name_with_a_nul_character_is_rejected() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        outcomes: list[bool] = []
+        lab.app.interpreter.run(r"save $'~a\0b'", outcomes.append)
+        assert outcomes == [False] and "NUL" in lab.app.status.message
+
+    run_in_lab(scenario)
+
+
+@pytest.mark.ci
 def test_the_menu_of_a_message_takes_steps_on_it() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         lab.app.interpreter.run("put k v --via n1")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
@@ -11,11 +12,12 @@ from kvctl.dashboard.command_line import parse_command
 from kvctl.dashboard.export import create_file
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import BAD, OK
-from kvctl.extensions.lab.steps.args import split_words
 from kvctl.extensions.lab.steps.grammar import STEPS
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.tui.mode import LabMode
 from kvctl.extensions.lab.tui.step_runner import StepRunner
+from kvctl.text.command_hints import command_line
+from kvctl.text.shell_script import split_command_line
 from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")
@@ -85,12 +87,15 @@ class LabInterpreter:
 
     def _save(self, argument: str) -> bool:
         try:
-            path = " ".join(split_words(argument))
+            path = " ".join(split_command_line(argument))
         except StoreError as error:
             self._app.status.show_error(error)
             return False
-        if IN_BROWSER:  # Only a file in the working directory is downloaded.
-            path = Path(path).name
+        if "\0" in path:
+            self._app.status.show("a file name cannot contain NUL", BAD, "usage: save FILE")
+            return False
+        # In a browser, only a file in the working directory is downloaded.
+        path = Path(path).name if IN_BROWSER else os.path.expanduser(path)  # noqa: PTH111 - "" must stay empty
         if not path:
             self._app.status.show("missing file name", BAD, "usage: save FILE")
             return False
@@ -100,6 +105,8 @@ class LabInterpreter:
             self._app.status.show(f"cannot write {path}: {error.strerror}", BAD)
             return False
         self._on_saved()
-        hint = "see your downloads" if IN_BROWSER else f"run `kvctl lab {path}` to reopen it"
+        # Without `./`, a name such as `-x` or `grade` would be an option or a subcommand.
+        reopen = command_line(["lab", os.path.join(os.curdir, path)])  # noqa: PTH118 - keeps `./`
+        hint = "see your downloads" if IN_BROWSER else f"run `{reopen}` to reopen it"
         self._app.status.show(f"saved {path}", OK, hint)
         return True
