@@ -41,6 +41,7 @@ from kvctl.text.plural import pluralize
 
 LABEL_WIDTH = 11
 WIDTH_MIN = 40
+_INDENT = 2 + LABEL_WIDTH
 _STATES = {"operator_paused": "paused", "operator_stopped": "stopped"}
 """The state in which an action leaves a node, unless that is `down`."""
 
@@ -63,10 +64,10 @@ class Summary(NamedTuple):
         length = incident.span.length + ("" if incident.is_over else " so far")
         return f"{began}  {length}  {escape_unprintable(self._story()[0][1])}"
 
-    def _story(self) -> list[tuple[int, str]]:
+    def _story(self, *, with_endings: bool = True) -> list[tuple[int, str]]:
         """Return the time and description of what began the incident, and of each later action."""
-        incident = self.incident
-        story = [(cause.at_ms, describe_cause(cause)) for cause in incident.causes]
+        incident, describe = self.incident, describe_cause if with_endings else _name_cause
+        story = [(cause.at_ms, describe(cause)) for cause in incident.causes]
         story += [
             (end.at_ms, _describe_ending(cause, end)) for cause, end in incident.foreign_endings
         ]
@@ -122,21 +123,40 @@ class Summary(NamedTuple):
     def lines(self, width: int | None = None, height: float = math.inf) -> list[str]:
         """Return the heading and the facts, wrapped to `width` if that is given.
 
-        If they exceed `height`, only the first fact with each label is kept, to show the cost.
-        If they still do, each is cut to one row.
+        If they exceed `height`, the facts with the same label share a row, to leave room for the
+        cost. If they still do, each is cut to one row.
         """
-        facts = self.facts()
-        lines = _lay_out(self.heading, facts, width)
+        lines = _lay_out(self.heading, self.facts(), width)
         if len(lines) <= height:
             return lines
-        condensed = []
-        for label, group in groupby(facts, itemgetter(0)):
-            first, *others = (text for _, text in group)
-            condensed.append((label, f"{first}; {len(others)} more" if others else first))
+        condensed = list(self._condensed_facts(max(width or math.inf, WIDTH_MIN) - _INDENT))
         lines = _lay_out(self.heading, condensed, width)
         return (
             lines if len(lines) <= height else _lay_out(self.heading, condensed, width, rows_max=1)
         )
+
+    def _condensed_facts(self, width: float) -> Iterator[tuple[str, str]]:
+        """Yield one fact per label. Several later actions lose their times, so that more fit."""
+        for label, group in groupby(self.facts(), itemgetter(0)):
+            texts = [text for _, text in group]
+            if label == "then" and len(texts) > 1:
+                texts = [
+                    escape_unprintable(text) for _, text in self._story(with_endings=False)[1:]
+                ]
+            yield label, _fill_row(texts, width)
+
+
+def _fill_row(texts: Sequence[str], width: float) -> str:
+    """Join as many texts as fit in `width`, but at least one, and count the rest."""
+    if len(row := "; ".join(texts)) <= width or len(texts) == 1:
+        return row
+    row = f"{texts[0]}; {len(texts) - 1} more"
+    for shown in range(2, len(texts)):
+        longer = "; ".join([*texts[:shown], f"{len(texts) - shown} more"])
+        if len(longer) > width:
+            break
+        row = longer
+    return row
 
 
 def _lay_out(
@@ -147,7 +167,7 @@ def _lay_out(
         return lines
     wrapper = TextWrapper(
         max(width, WIDTH_MIN),
-        subsequent_indent=" " * (2 + LABEL_WIDTH),
+        subsequent_indent=" " * _INDENT,
         break_long_words=False,
         break_on_hyphens=False,
         max_lines=rows_max,

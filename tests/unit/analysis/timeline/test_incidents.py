@@ -419,16 +419,32 @@ def test_a_narrow_summary_wraps_under_its_texts() -> None:
     assert len(cut) == len(summary.lines()) and cut[0].endswith(" …")
 
 
-def test_a_short_pane_counts_the_later_causes() -> None:
+def test_a_short_pane_names_the_later_causes_in_one_row() -> None:
     history = History()
     for second, name in enumerate(("n1", "n2", "n3", "n4")):
         history.act(KILL, second, name)
     [summary] = summaries(history, [], 99)
     assert summary.lines(height=8) == summary.lines()
     assert summary.lines(height=7)[1:] == [
-        "  then       after 1s: killed n2; 2 more",
+        "  then       killed n2; killed n3; killed n4",
         *summary.lines()[4:],
     ]
+
+
+@pytest.mark.parametrize("count", range(2, 9))
+def test_a_short_pane_counts_only_the_causes_that_do_not_fit(count: int) -> None:
+    history, names = History(), [f"n{number}" for number in range(1, count + 2)]
+    for second, name in enumerate(names):
+        history.act(KILL, second, name)
+    [summary] = summaries(history, [], 99)
+    causes = [f"killed {name}" for name in names[1:]]
+    rows = [
+        "  then       " + "; ".join([*causes[:shown], f"{count - shown} more"])
+        for shown in range(1, count)
+    ]
+    rows.append("  then       " + "; ".join(causes))
+    for width in range(40, 100):
+        assert summary.lines(width, height=5)[1] == [row for row in rows if len(row) <= width][-1]
 
 
 @pytest.mark.parametrize("seed", range(40))
