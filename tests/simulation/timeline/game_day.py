@@ -209,6 +209,9 @@ class GameDay(SimulatedCluster):
         names = [
             name for name in self.running() if fault.kind == "total crash" or name == fault.node
         ]
+        if fault.kind == "pause":
+            # A simulated host would finish its commit and log events, which no stopped process can.
+            names = [name for name in names if not self.hosts[name].is_committing]
         if "crash" not in fault.kind:
             self._operate(OperatorAction[fault.kind.upper()], names)
         elif names:

@@ -17,7 +17,13 @@ from kvctl.analysis.timeline.incidents import find_incidents
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.load_headline import load_headlines
-from kvctl_node.protocol.events import HintDelivered, MemberDown, MemberSuspected, RequestsFailed
+from kvctl_node.protocol.events import (
+    HintDelivered,
+    MemberDown,
+    MemberLeft,
+    MemberSuspected,
+    RequestsFailed,
+)
 from tests.simulation.timeline.fault_schedule import CHANGE_KINDS
 from tests.simulation.timeline.game_day import Cause, GameDay
 
@@ -39,7 +45,7 @@ def check_summaries(day: GameDay, rows: Sequence[TimelineEntry]) -> None:
             check_boundaries(day, summaries)
         for summary in summaries:
             check_figures(day, summary, summaries)
-            check_detection(day, summary)
+            check_detection(day, summary, summaries)
     except AssertionError as error:
         error.add_note("\n".join(line for summary in summaries for line in summary.lines()))
         raise
@@ -117,6 +123,9 @@ def check_in_force(day: GameDay, summaries: Sequence[Summary]) -> None:
     running = day.running()
     true = [(name, "paused") for name in running if day.hosts[name].paused]
     true += [(name, "down") for name in day.names if name not in (*running, *day.unnoticed)]
+    # A node has been removed once its peers say so, even if the command has yet to clean up.
+    left = {event.member for event in of_type(MemberLeft, day.logged)}
+    true = [pair for pair in true if pair[0] not in left]
     claimed = [pair for pair in claimed if pair[0] not in day.unnoticed]
     assert sorted(claimed) == sorted(true), "the nodes' states"
 
@@ -201,7 +210,7 @@ def check_figures(day: GameDay, summary: Summary, summaries: Sequence[Summary]) 
     assert number(r"# hints? delivered", recovery) == delivered, recovery
 
 
-def check_detection(day: GameDay, summary: Summary) -> None:
+def check_detection(day: GameDay, summary: Summary, summaries: Sequence[Summary]) -> None:
     """Each suspicion that is stated was held, and none is denied."""
     reports = [
         event
@@ -211,7 +220,10 @@ def check_detection(day: GameDay, summary: Summary) -> None:
     ]
     for text in texts(summary, "detected"):
         if not (after := re.match(r"after ([\d.]+)(m?s)", text)):
-            assert not any(is_within(summary, event.at_ms) for event in reports), text
+            # If one incident begins in the millisecond in which another ends, the later one has it.
+            starts_ms = {item.incident.span.began_ms for item in summaries if item is not summary}
+            own_ms = {event.at_ms for event in reports} - starts_ms
+            assert not any(is_within(summary, at_ms) for at_ms in own_ms), text
             continue
         at_ms = summary.incident.span.began_ms + float(after[1]) * (1 if after[2] == "ms" else 1000)
         wave = [event for event in reports if -51 <= event.at_ms - at_ms <= 3051]
