@@ -297,6 +297,7 @@ def test_a_saved_run_can_be_reopened_and_never_overwrites_a_file(
         ("my run.lab", "my run.lab", "'./my run.lab'"),
         ("'a;b.lab'", "a;b.lab", "'./a;b.lab'"),
         ("-x.lab", "-x.lab", "./-x.lab"),
+        ("./run.lab", "run.lab", "./run.lab"),
         ("grade", "grade", "./grade"),
         ("~/run.lab", "home/run.lab", "./home/run.lab"),
     ],
@@ -318,11 +319,16 @@ def test_the_command_that_reopens_a_saved_run_can_be_pasted(
 
 
 @pytest.mark.ci
-def test_a_file_name_with_a_nul_character_is_rejected() -> None:
+@pytest.mark.parametrize("typed", [r"$'~a\0b'", r"$'\xff.lab'"])
+def test_a_file_name_that_is_not_text_is_rejected(
+    typed: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+
     async def scenario(lab: Dashboard, run: Run) -> None:
         outcomes: list[bool] = []
-        lab.app.interpreter.run(r"save $'~a\0b'", outcomes.append)
-        assert outcomes == [False] and "NUL" in lab.app.status.message
+        lab.app.interpreter.run(f"save {typed}", outcomes.append)
+        assert outcomes == [False] and "invalid file name" in lab.app.status.message
 
     run_in_lab(scenario)
 

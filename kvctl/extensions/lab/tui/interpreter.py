@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
@@ -23,6 +24,7 @@ from kvctl_node.errors import StoreError
 SAVE = ("save FILE", "Save the run as a lab script.")
 INSPECT = ("inspect KEY", "Show a key's copies and history, without taking a step.")
 _KEY_COMMANDS = ("inspect", "why", "key")
+_NUL_OR_INVALID_UTF8 = re.compile(r"[\0\udc80-\udcff]")
 
 
 class LabInterpreter:
@@ -91,8 +93,8 @@ class LabInterpreter:
         except StoreError as error:
             self._app.status.show_error(error)
             return False
-        if "\0" in path:
-            self._app.status.show("a file name cannot contain NUL", BAD, "usage: save FILE")
+        if _NUL_OR_INVALID_UTF8.search(path):
+            self._app.status.show(f"invalid file name '{path}'", BAD, "use UTF-8 text without NUL")
             return False
         # In a browser, only a file in the working directory is downloaded.
         path = Path(path).name if IN_BROWSER else os.path.expanduser(path)  # noqa: PTH111 - "" must stay empty
@@ -106,7 +108,7 @@ class LabInterpreter:
             return False
         self._on_saved()
         # Without `./`, a name such as `-x` or `grade` would be an option or a subcommand.
-        reopen = command_line(["lab", os.path.join(os.curdir, path)])  # noqa: PTH118 - keeps `./`
+        reopen = command_line(["lab", os.path.join(os.curdir, Path(path))])  # noqa: PTH118 - keeps `./`
         hint = "see your downloads" if IN_BROWSER else f"run `{reopen}` to reopen it"
         self._app.status.show(f"saved {path}", OK, hint)
         return True
