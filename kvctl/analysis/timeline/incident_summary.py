@@ -64,10 +64,13 @@ class Summary(NamedTuple):
         length = incident.span.length + ("" if incident.is_over else " so far")
         return f"{began}  {length}  {escape_unprintable(self._story()[0][1])}"
 
-    def _story(self, *, with_endings: bool = True) -> list[tuple[int, str]]:
+    def _story(self, *, with_delays: bool = True) -> list[tuple[int, str]]:
         """Return the time and description of what began the incident, and of each later action."""
-        incident, describe = self.incident, describe_cause if with_endings else _name_cause
-        story = [(cause.at_ms, describe(cause)) for cause in incident.causes]
+        incident = self.incident
+        story = [
+            (cause.at_ms, describe_cause(cause, with_delays=with_delays))
+            for cause in incident.causes
+        ]
         story += [
             (end.at_ms, _describe_ending(cause, end)) for cause, end in incident.foreign_endings
         ]
@@ -140,9 +143,7 @@ class Summary(NamedTuple):
         for label, group in groupby(self.facts(), itemgetter(0)):
             texts = [text for _, text in group]
             if label == "then" and len(texts) > 1:
-                texts = [
-                    escape_unprintable(text) for _, text in self._story(with_endings=False)[1:]
-                ]
+                texts = [escape_unprintable(text) for _, text in self._story(with_delays=False)[1:]]
             yield label, _fill_row(texts, width)
 
 
@@ -182,12 +183,13 @@ def summarize(incident: Incident, rows: Sequence[TimelineEntry], leftovers: Left
     return Summary(incident, client_cost(incident), findings, *leftovers.of(incident))
 
 
-def describe_cause(cause: Cause) -> str:
+def describe_cause(cause: Cause, *, with_delays: bool = True) -> str:
     """Describe a cause and its end, as in `killed n2, started after 9s`."""
     clauses = [_name_cause(cause)]
     for at_ms, verb, nodes in cause.endings:
         subject = f"{format_names(nodes)} " if len(nodes) < len(cause.nodes) else ""
-        clauses.append(f"{subject}{verb} after {_delay(at_ms - cause.at_ms)}")
+        delay = f" after {_delay(at_ms - cause.at_ms)}" if with_delays else ""
+        clauses.append(f"{subject}{verb}{delay}")
     return ", ".join(clauses)
 
 

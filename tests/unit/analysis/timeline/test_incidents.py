@@ -431,6 +431,32 @@ def test_a_short_pane_names_the_later_causes_in_one_row() -> None:
     ]
 
 
+def test_a_short_pane_counts_the_later_detections_and_wraps_the_other_facts() -> None:
+    history = two_kills()
+    history.add("n1", 10, "member_suspected", member="n3", because="closed")
+    [summary] = summaries(history, [], 99)
+    lines = summary.lines(60)
+    assert summary.lines(60, height=len(lines) - 1)[1:] == [
+        "  then       after 9s: killed n3, started after 9s",
+        "  detected   after 1ms: n1,n3 suspect n2; 1 more",
+        "  cost       unknown: no client was measured",
+        "  attempts   3,000 attempts got an error from n1 (no",
+        "             quorum); clients can retry",
+        "  recovery   20 hints delivered",
+    ]
+
+
+def test_a_short_pane_keeps_the_end_of_each_cause() -> None:
+    history = History()
+    history.act(KILL, 0, "n1")
+    history.act(KILL, 1, "n2")
+    history.act(START, 2, "n2")
+    history.act(KILL, 3, "n3")
+    [summary] = summaries(history, [], 99)
+    assert summary.lines()[1] == "  then       after 1s: killed n2, started after 1s"
+    assert summary.lines(height=5)[1] == "  then       killed n2, started; killed n3"
+
+
 @pytest.mark.parametrize("count", range(2, 9))
 def test_a_short_pane_counts_only_the_causes_that_do_not_fit(count: int) -> None:
     history, names = History(), [f"n{number}" for number in range(1, count + 2)]
