@@ -231,7 +231,8 @@ class Parameter:
         if self.choices and word not in self.accepted_choices:
             *others, last = self.choices
             expected = f"{', '.join(others)} or {last}" if others else last
-            raise InvalidRequestError(f"{label} must be {expected}, not {word!r}", rejected=word)
+            name = "the argument" if label == "|".join(self.choices) else label
+            raise InvalidRequestError(f"{name} must be {expected}, not {word!r}", rejected=word)
         return kind(word) if isinstance(kind, type) else word
 
     def _parse_number(self, word: str, kind: Any, label: str) -> Any:

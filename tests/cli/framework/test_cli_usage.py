@@ -161,6 +161,7 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         ("get k --mode", "--mode requires a value", HELP),
         ("get k --explain=yes", "--explain does not take a value", ""),
         ("get k --mode stric", "--mode must be sloppy or strict, not 'stric'", ""),
+        ("hints n9", "the argument must be hold or release, not 'n9'", ""),
         (
             "get k -r 0",
             "-r must be a positive integer, not '0'",
