@@ -118,7 +118,7 @@ import those. Tests enforce this.
 
 from __future__ import annotations
 
-VERSION = __version__ = "0.21.0"
+VERSION = __version__ = "0.22.0"
 
 
 def is_later(version: str) -> bool:
