@@ -37,17 +37,21 @@ class MergeFailedError(KvctlError):
 
 
 def run_merge_command(
-    key: str, versions: Iterable[Mapping[str, object]], command_line: str
+    key: str,
+    versions: Iterable[Mapping[str, object]],
+    command_line: str,
+    variables: Mapping[str, str] | None = None,
 ) -> bytes:
     """Pipe the versions as JSON Lines to the user's shell command, and return its output.
 
-    Raises `MergeFailedError` if any stage of a pipeline fails, or if the output is blank.
+    `variables` are added to the command's environment. Raises `MergeFailedError` if any stage of a
+    pipeline fails, or if the output is blank.
     """
     lines = b"".join(msgspec.json.encode({"key": key, **version}) + b"\n" for version in versions)
     shell = ["bash", "--posix", "-c", _CHECK_PIPELINES + command_line]
     try:
         with closing(StderrRelay()) as stderr:
-            done = run_filter(shell, lines, OUTPUT_BYTES_MAX, stderr.write)
+            done = run_filter(shell, lines, OUTPUT_BYTES_MAX, stderr.write, variables)
     except OSError as error:
         raise MergeFailedError(
             f"cannot start bash for the merge command: {error.strerror}; nothing was written",

@@ -233,6 +233,9 @@ class BuiltinEngine(Engine):
         state = self._read_state()
         return {node for node in state.processes() if state.run.node(node).wanted == STOPPED}
 
+    def selection(self) -> Mapping[str, str]:
+        return self.directory.selection()
+
     def environment(self) -> Mapping[str, str]:
         from kvctl.cluster.env_vars import cluster_environment
 

@@ -24,7 +24,7 @@ def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
     Raises `NodeStartError` if a gateway is enabled but not running, and `ConfigError` if its
     settings, password or token cannot be read.
     """
-    environment = {"KVCTL_CLUSTER": directory.name, "KVCTL_HOME": str(directory.home)}
+    environment = directory.selection()
     for kind in GATEWAYS:
         settings = kind.read_settings(directory)
         if settings is not None:

@@ -201,6 +201,10 @@ class Engine(ABC):
         """Return the running nodes that have been asked to stop."""
         return ()
 
+    def selection(self) -> Mapping[str, str]:
+        """Return the variables that select this cluster in the command of `update` or `--merge`."""
+        return {}
+
     def environment(self) -> Mapping[str, str]:
         """Return the environment variables that point a program at this cluster."""
         raise self._missing(Capability.EXEC)

@@ -104,6 +104,10 @@ class ClusterDirectory:
         self.dashboard_warnings = path / "dashboard-warnings"
         """The directory of the warnings that a dashboard leaves for the next one."""
 
+    def selection(self) -> dict[str, str]:
+        """Return the environment variables that make another process select this cluster."""
+        return {"KVCTL_CLUSTER": self.name, "KVCTL_HOME": str(self.home)}
+
     def node(self, name: str) -> Path:
         """Return a node's data directory."""
         return node_home(self.path, name)

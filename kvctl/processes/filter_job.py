@@ -12,7 +12,7 @@ import os
 import select
 import selectors
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from subprocess import PIPE, Popen
 from typing import TYPE_CHECKING, NamedTuple
@@ -41,16 +41,22 @@ class FilterResult(NamedTuple):
 
 
 def run_filter(
-    argv: Sequence[str], data: bytes, bytes_max: int, on_stderr: OnStderr | None
+    argv: Sequence[str],
+    data: bytes,
+    bytes_max: int,
+    on_stderr: OnStderr | None,
+    variables: Mapping[str, str] | None = None,
 ) -> FilterResult:
-    """Run a program with `data` as its input. It inherits stderr if `on_stderr` is None.
+    """Run a program with `data` as its input, and `variables` added to its environment.
+
+    The program inherits stderr if `on_stderr` is None.
 
     A signal that ends kvctl takes effect after the program has been stopped. If the signal's
     handler returns, the result is a failure. Raises `OSError` if the program cannot start, and
     `TooLargeError` as soon as a captured stream exceeds `bytes_max`.
     """
     with defer_signals() as signals, closing(ControllingTerminal()) as terminal:
-        with closing(_FilterJob(argv, data, bytes_max, on_stderr)) as job:
+        with closing(_FilterJob(argv, data, bytes_max, on_stderr, variables or {})) as job:
             job.wait_until(lambda: signals or job.has_overflowed or job.is_finished(), math.inf)
             if signals:
                 _interrupt(job, signals[0], terminal)
@@ -88,14 +94,19 @@ class _FilterJob(Job):
     """A program in kvctl's process group, with its input and output on pipes."""
 
     def __init__(
-        self, argv: Sequence[str], data: bytes, bytes_max: int, on_stderr: OnStderr | None
+        self,
+        argv: Sequence[str],
+        data: bytes,
+        bytes_max: int,
+        on_stderr: OnStderr | None,
+        variables: Mapping[str, str],
     ) -> None:
         self.stdout = bytearray()
         self.has_overflowed = False
         self._unsent = memoryview(data)
         self._id = os.urandom(8).hex()
         self._members: list[psutil.Process] = []
-        environment = os.environ | {_JOB_VARIABLE: self._id}
+        environment = {**os.environ, **variables, _JOB_VARIABLE: self._id}
         stderr = PIPE if on_stderr else None
         process = Popen(argv, stdin=PIPE, stdout=PIPE, stderr=stderr, env=environment)
         super().__init__(process)

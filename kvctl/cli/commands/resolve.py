@@ -65,7 +65,8 @@ def resolve(
     the command only lists the versions and exits with code 6.
 
     The --merge command receives the versions as JSON Lines on standard input; a tombstone's `value`
-    is null. Nothing is written if it prints nothing, or if any stage of its pipeline fails.
+    is null. Nothing is written if it prints nothing, or if any stage of its pipeline fails. A kvctl
+    call inside it uses the same cluster, unless it has its own -c.
 
     Picking a tombstone deletes the key. --pick keeps the version's expiry. A value from --value or
     --merge expires when the last sibling would have, and never if one is permanent. A counter or a
@@ -100,7 +101,7 @@ def resolve(
         _reject_second_key(client, current, None if new_value == b"-" else new_value, via)
         if merge is not None:
             versions = (sibling.to_json() for sibling in current.siblings)
-            value = run_merge_command(current.text, versions, merge)
+            value = run_merge_command(current.text, versions, merge, run.engine.selection())
         elif value is None and picked is None:
             show_siblings(run, current)
             run.out.note(f"hint: {conflict_hint(current)}")

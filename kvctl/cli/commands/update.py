@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from typing import Annotated
@@ -115,8 +115,8 @@ def update(
     does not exist and there is no --default, or if the value expires while the command runs. The
     exit code is 6 if the key has siblings, and 2 for a counter, a set or too much output.
 
-    The command shares kvctl's terminal, standard error and environment. -c does not apply to a
-    kvctl call inside it; set KVCTL_CLUSTER to select the cluster for both.
+    The command shares kvctl's terminal, standard error and environment. A kvctl call inside it
+    uses the same cluster, unless it has its own -c.
 
     If the key can start with a dash, use `kvctl update -- KEY -- CMD`.
 
@@ -127,7 +127,10 @@ def update(
       kvctl update names -- bash -o pipefail -c 'sort | uniq'
     """
     transform = partial(
-        run_update_command, words, bytes_max=run.engine.config.limits.value_bytes_max
+        run_update_command,
+        words,
+        bytes_max=run.engine.config.limits.value_bytes_max,
+        variables=run.engine.selection(),
     )
     with run.connect(at, r=r, w=w) as client:
         read = partial(client.get, key, r=r, mode=mode, level=at.level, via=via)
@@ -142,7 +145,9 @@ def update(
     show_put(run, result, "updated", siblings_hint=_siblings_hint(result.text))
 
 
-def run_update_command(words: Sequence[str], value: bytes, bytes_max: int) -> bytes:
+def run_update_command(
+    words: Sequence[str], value: bytes, bytes_max: int, variables: Mapping[str, str]
+) -> bytes:
     """Pipe a value to a program without a shell, and return its output.
 
     Raises `CommandFailedError`, or `TooLargeError` as soon as the output exceeds `bytes_max`.
@@ -150,7 +155,7 @@ def run_update_command(words: Sequence[str], value: bytes, bytes_max: int) -> by
     try:
         with closing(StderrRelay()) as relay:
             on_stderr = None if can_inherit_stderr() else relay.write
-            done = run_filter(words, value, bytes_max, on_stderr)
+            done = run_filter(words, value, bytes_max, on_stderr, variables)
     except OSError as error:
         raise CommandFailedError(
             f"cannot run {words[0]!r}: {error.strerror}; nothing was written",

@@ -109,7 +109,7 @@ def test_a_concurrent_write_is_never_lost(kvctl, simulated, key, values, exists)
 def test_conflicts_are_retried_up_to_a_limit(kvctl, simulated, monkeypatch):
     inputs = []
 
-    def lose_the_race(words, value, bytes_max):
+    def lose_the_race(words, value, **_):
         inputs.append(value)
         simulated.client.put("lock", value + b"x")
         return b"mine"

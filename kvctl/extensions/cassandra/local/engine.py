@@ -246,8 +246,7 @@ class LocalCassandraEngine(CassandraEngine):
         )
         return {
             **(login if any(requires_password(cluster, spec.name) for spec in specs) else {}),
-            "KVCTL_CLUSTER": cluster.directory.name,
-            "KVCTL_HOME": str(cluster.directory.home),
+            **cluster.directory.selection(),
             "CASSANDRA_CONTACT_POINTS": ",".join(f"{HOST}:{spec.client_port}" for spec in specs),
             "CASSANDRA_DC": specs[0].dc or DEFAULT_DC,
             "CASSANDRA_KEYSPACE": KEYSPACE,
