@@ -19,12 +19,16 @@ def open_descriptors(pid: int, path: Path) -> list[int]:
     Raises `psutil.NoSuchProcess`, or `psutil.AccessDenied` for a process of another user.
     """
     target = path.resolve()
-    found = []
+    return [descriptor for descriptor, file in open_paths(pid).items() if file == target]
+
+
+def open_paths(pid: int) -> dict[int, Path]:
+    """Return what a process has open, by descriptor. Raises the errors of `open_descriptors`."""
+    found = {}
     try:
         for link in Path(f"/proc/{pid}/fd").iterdir():
             with suppress(FileNotFoundError):  # The descriptor has just been closed.
-                if link.readlink() == target:
-                    found.append(int(link.name))
+                found[int(link.name)] = link.readlink()
     except OSError:  # There may be no `/proc`. Otherwise, psutil raises the matching error.
-        return [file.fd for file in psutil.Process(pid).open_files() if Path(file.path) == target]
+        return {file.fd: Path(file.path) for file in psutil.Process(pid).open_files()}
     return found

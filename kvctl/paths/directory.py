@@ -41,6 +41,8 @@ REMOVED_MARK = ".removed-"
 HOME_HINT = "set KVCTL_HOME to a directory where kvctl can store its clusters"
 REMOVED_FOLDER = "removed"
 """The subdirectory in which the data of force-removed nodes is kept for inspection."""
+UPDATE_LOCK_PREFIX = "update-lock-"
+"""Starts the name of each file that locks a key for `kvctl update`."""
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.off.json", "gateway.password", "engine"}
@@ -58,6 +60,7 @@ _KVCTL_ENTRY_PREFIXES = (
     "gateway-errors",
     "gateway-faults",
     "operator.jsonl",
+    UPDATE_LOCK_PREFIX,
 )
 """The prefixes of the other files that kvctl creates in a cluster directory.
 

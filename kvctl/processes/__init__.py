@@ -3,6 +3,7 @@
 * `detach`: starts a process that outlives the command.
 * `job`: reads the output of a user's program, and stops it with everything that it started.
 * `filter_job`: passes data through such a program, for `update` and `--merge`.
+* `update_lock`: makes the updates of one key take turns.
 * `discovery`: finds, identifies, signals and waits for processes.
 * `presence`: detects the processes in other PID namespaces.
 * `supervisor`: stops, kills and pauses nodes, and runs the timers of `--for` and `--ttl`.

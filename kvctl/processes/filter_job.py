@@ -74,6 +74,12 @@ def run_filter(
     return FilterResult(bytes(job.stdout), _describe_failure(job.code))
 
 
+def enclosing_job_owner() -> int | None:
+    """Return the pid of the kvctl process whose program this process is part of, if any."""
+    pid = os.environ.get(_JOB_VARIABLE, "").partition("-")[0]
+    return int(pid) if pid.isdecimal() else None
+
+
 def _interrupt(job: Job, number: int, terminal: ControllingTerminal) -> None:
     """Give a job the grace period to handle a signal, unless `terminate` will send that signal."""
     if number == signal.SIGTERM:
@@ -104,7 +110,7 @@ class _FilterJob(Job):
         self.stdout = bytearray()
         self.has_overflowed = False
         self._unsent = memoryview(data)
-        self._id = os.urandom(8).hex()
+        self._id = f"{os.getpid()}-{os.urandom(8).hex()}"
         self._members: list[psutil.Process] = []
         environment = {**os.environ, **variables, _JOB_VARIABLE: self._id}
         stderr = PIPE if on_stderr else None

@@ -1,9 +1,10 @@
 """`kvctl update`: read a value, pass it through a program, and store the output.
 
-The write carries the causal context of the read, so it replaces only the value that the program
-saw. A concurrent write to a plain key survives as a sibling. On a linearizable key, the context
-acts as a condition, and the whole update is retried if the condition fails. No other error is
-retried: after an unknown outcome, a retry could apply the update twice.
+Updates of one key hold a lock from the read to the write, so they take turns. Other writers ignore
+that lock. The write carries the causal context of the read, so it replaces only the value that the
+program saw, and a concurrent write to a plain key survives as a sibling. On a linearizable key, the
+context acts as a condition, and the whole update is retried if the condition fails. No other error
+is retried: after an unknown outcome, a retry could apply the update twice.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from kvctl.client import GetResult, PutResult
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.processes.filter_job import run_filter
+from kvctl.processes.update_lock import hold_update_lock
 from kvctl.terminal.stderr_relay import StderrRelay, can_inherit_stderr
 from kvctl.text.command_hints import kvctl_command
 from kvctl_node.errors import (
@@ -35,7 +37,6 @@ from kvctl_node.errors import (
 )
 
 ATTEMPTS_MAX = 100
-"""Each conflict means that another write succeeded, so this many concurrent updates all finish."""
 _BACKOFF_MIN_S = 0.01
 _BACKOFF_MAX_S = 0.5
 
@@ -107,9 +108,10 @@ def update(
     """Pipe a key's value through a command, and store the output.
 
     The command runs without a shell, and its exact output is stored with the causal context of the
-    read. On a plain key, a concurrent update becomes a sibling. On a linearizable key, kvctl reads
-    the key and runs the command again after a conflict, up to 100 times, so the command should have
-    no side effects. An unknown outcome (exit code 4) is never retried.
+    read. Updates of one key take turns, and wait indefinitely unless you pass --timeout. On a plain
+    key, any other concurrent write becomes a sibling. On a linearizable key, kvctl reads the key
+    and runs the command again after a conflict, up to 100 times, so the command should have no side
+    effects. An unknown outcome (exit code 4) is never retried.
 
     Nothing is written, and the exit code is 1, if the command fails or prints nothing, if the key
     does not exist and there is no --default, or if the value expires while the command runs. The
@@ -126,13 +128,17 @@ def update(
       kvctl update session:9 --ttl 10m -- cat    extend a TTL
       kvctl update names -- bash -o pipefail -c 'sort | uniq'
     """
+    directory, config = run.builtin().open()
     transform = partial(
         run_update_command,
         words,
-        bytes_max=run.engine.config.limits.value_bytes_max,
-        variables=run.engine.selection(),
+        bytes_max=config.limits.value_bytes_max,
+        variables=directory.selection(),
     )
-    with run.connect(at, r=r, w=w) as client:
+    with (
+        run.connect(at, r=r, w=w) as client,
+        hold_update_lock(directory, key, run.options.timeout, run.out.note),
+    ):
         read = partial(client.get, key, r=r, mode=mode, level=at.level, via=via)
         write = partial(client.put, key, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s)
 
@@ -178,8 +184,8 @@ def run_update_command(
 def _siblings_hint(key: str) -> str:
     merge = kvctl_command("resolve", key, options=["--merge", "CMD"])
     return (
-        f"run `{merge}` to merge them; to apply concurrent updates one at a time, "
-        "use a linearizable key (see `kvctl help data-types`)"
+        f"run `{merge}` to merge them; to order all writes of a key, "
+        "make it linearizable (see `kvctl help data-types`)"
     )
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from kvctl.cli.commands import update
 from kvctl.client import Client
+from kvctl.processes.update_lock import hold_update_lock
 from kvctl_node.errors import IndeterminateError
 from tests.support.waiting import wait_until
 
@@ -119,6 +120,19 @@ def test_conflicts_are_retried_up_to_a_limit(kvctl, simulated, monkeypatch):
     result = kvctl("update", "lock", "--default", "", "-o", "json", *UPPERCASE)
     assert (result.code, result.error["kind"]) == (1, "condition_failed")
     assert (inputs, simulated.values("lock")) == ([b"", b"x", b"xx"], [b"xxx"])
+
+
+def test_only_an_update_of_the_same_key_waits(kvctl, simulated):
+    def update_briefly(key):
+        return kvctl("update", key, "--default", "new", "--timeout", "50ms", *UPPERCASE).code
+
+    directory = simulated.engine.directory
+    files = set(directory.path.iterdir())
+    with hold_update_lock(directory, b"doc", None, print):
+        assert (update_briefly("doc"), update_briefly("other")) == (124, 0)
+        assert simulated.values("doc") == []
+    assert update_briefly("doc") == 0
+    assert set(directory.path.iterdir()) == files
 
 
 def test_an_unknown_outcome_is_not_retried(kvctl, simulated):

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -79,11 +80,12 @@ def stored_tokens(cluster: Cluster, key: str) -> list[int]:
     return sorted(map(int, cluster.client().get(key).value.split()))
 
 
-def test_sixteen_concurrent_updates_are_each_applied_once() -> None:
+@pytest.mark.parametrize("key", KEYS)
+def test_sixteen_concurrent_updates_are_each_applied_once(key: str) -> None:
     with Cluster(nodes=3, linearizable=["lock:"]) as cluster, ThreadPoolExecutor(16) as threads:
-        codes = list(threads.map(Appenders(cluster).append, [LINEARIZABLE] * 16))
+        codes = list(threads.map(Appenders(cluster).append, [key] * 16))
         assert codes == [0] * 16
-        assert stored_tokens(cluster, LINEARIZABLE) == list(range(16))
+        assert stored_tokens(cluster, key) == list(range(16))
 
 
 @pytest.mark.ci
@@ -101,6 +103,9 @@ def test_exit_codes_are_truthful_under_kills_and_partitions() -> None:
             cluster.partition(["n1", "n2"], ["n3", "n4"])
             appenders.wait_for_more(LINEARIZABLE, code=3)
             appenders.wait_for_more(PLAIN, code=0, count=5)
+            for node in ("n1", "n3"):  # Taking turns does not prevent a conflict between the sides.
+                append = partial(appenders.append, PLAIN, "--via", node, "-r", "1", "-w", "1")
+                wait_until(lambda append=append: append() == 0, f"an update through {node}")
             cluster.heal()
             appenders.wait_for_more(PLAIN, code=0, count=3)
             wait_until(lambda: appenders.tokens(PLAIN, 6), "siblings")
@@ -110,4 +115,4 @@ def test_exit_codes_are_truthful_under_kills_and_partitions() -> None:
             stored = stored_tokens(cluster, key)
             assert len(stored) == len(set(stored))
             assert appenders.tokens(key, 0) <= set(stored) <= appenders.tokens(key, 0, 4)
-            assert set(appenders.codes[key].values()) <= {0, 1, 3, 4, 5, 6}
+            assert set(appenders.codes[key].values()) <= {0, 1, 3, 4, 5, 6, 124}
