@@ -16,12 +16,12 @@ import gzip
 import hashlib
 import secrets
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import msgspec
 
-from kvctl.client import Client, GetResult, Version
+from kvctl.client import Client, GetResult
 from kvctl.client.results import plain_value
 from kvctl.client.scans import pages_of
 from kvctl.schemas.data import BackupDocument
@@ -35,14 +35,7 @@ from kvctl_node.storage.disk import durable_file
 RECORDS_FILE = "records.jsonl.gz"
 MANIFEST_FILE = "backup.json"
 FORMAT = 4
-"""The format of a backup with a counter or a set whose parts expire at different times.
-
-A backup has the lowest format that covers its content, so that a release rejects it only if it
-would ignore a data type or an expiry.
-"""
-FORMAT_WITH_TYPES = 3
-FORMAT_WITH_EXPIRY = 2
-FORMAT_WITHOUT_EXPIRY = 1
+"""The format that is written. Each earlier one is a subset of it, so one reader handles all."""
 _MANIFEST_BYTES_MAX = 1024 * 1024
 """The limit on `backup.json`, which normally has about 200 bytes."""
 _COMPRESSION = 4
@@ -52,7 +45,7 @@ _COMPRESSION = 4
 class BackupManifest(msgspec.Struct, kw_only=True):
     """The content of `backup.json`."""
 
-    format: int = FORMAT_WITHOUT_EXPIRY
+    format: int = FORMAT
     cluster: str
     made_at_s: int
     keys: int
@@ -98,11 +91,10 @@ def write_backup(
     draft = directory / f"{RECORDS_FILE}.{secrets.token_hex(4)}"  # Backups may run concurrently.
     try:
         results = client.scan(r=r, complete=complete)
-        keys, siblings, format_number = _write_records(draft, results, on_key)
+        keys, siblings = _write_records(draft, results, on_key)
         require_no_backup(directory)
         durable_file.sync_file(draft)
         manifest = BackupManifest(
-            format=format_number,
             cluster=cluster,
             made_at_s=int(time.time()),
             keys=keys,
@@ -127,13 +119,9 @@ def write_backup(
 
 def _write_records(
     path: Path, results: Iterable[GetResult], on_key: Callable[[], None]
-) -> tuple[int, int, int]:
-    """Write all records to `path`.
-
-    Return the number of keys, the number of keys with siblings, and the backup's format.
-    """
+) -> tuple[int, int]:
+    """Write all records to `path`, and return the number of keys and of keys with siblings."""
     keys = siblings = 0
-    format_number = FORMAT_WITHOUT_EXPIRY
     with (
         durable_file.create_private(path) as file,
         gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed,
@@ -141,28 +129,17 @@ def _write_records(
         for page in pages_of(results, every_replica=True):
             lines: list[bytes] = []
             for result in page:
-                # One plain value affects neither the sibling count nor the format.
                 if plain_value(result) is None:
                     versions = result.siblings
                     if not versions:
                         continue
                     if len(versions) > 1:
                         siblings += 1
-                    format_number = max(format_number, _format_for(versions))
                 lines += (backup_line(result), b"\n")
                 keys += 1
                 on_key()
             compressed.write(b"".join(lines))
-    return keys, siblings, format_number
-
-
-def _format_for(versions: Sequence[Version]) -> int:
-    """Return the lowest backup format that can represent a key."""
-    if any(version.type != "value" for version in versions):
-        has_groups = any("by_expiry" in version.to_json() for version in versions)
-        return FORMAT if has_groups else FORMAT_WITH_TYPES
-    has_expiry = any(version.expires_ms for version in versions)
-    return FORMAT_WITH_EXPIRY if has_expiry else FORMAT_WITHOUT_EXPIRY
+    return keys, siblings
 
 
 def _checksum(path: Path) -> str:

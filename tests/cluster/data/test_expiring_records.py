@@ -10,7 +10,6 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client
-from kvctl.transfer.backup import read_manifest
 from kvctl.transfer.formats import reader_types
 from tests.cli.cli_run import Command
 
@@ -82,7 +81,6 @@ def test_restore_preserves_expiry_and_deletes_expired_keys(
     client: Client, command: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     assert command("backup", str(tmp_path)).code == 0
-    assert read_manifest(tmp_path).format == 2, "older releases must reject the backup"
     client.put("soon", "permanent")
     client.delete("mixed")
     assert command("restore", str(tmp_path), "--replace").code == 0

@@ -78,7 +78,6 @@ def test_importing_twice_restores_each_type_and_value(
     assert len(before["mixed"]) == 2
     if export == ("backup",):
         assert run("backup", str(path)).code == 0
-        assert json.loads((path / "backup.json").read_text())["format"] == 3
         command = ("restore", str(path), "--replace")
     else:
         path.write_bytes(run(*export).stdout)

@@ -206,19 +206,15 @@ def test_backup_reads_enough_replicas_to_overlap_every_write(r, w, expected):
     assert backup.overlapping_read_quorum(QuorumConfig(3, r, w)) == expected
 
 
-def test_backup_has_the_oldest_format_that_covers_its_data(up, tmp_path):
-    cluster, client = up()
-    later_ms = cluster.wall_ms + 60_000
-    writes = (
-        lambda: client.put("plain", "v"),
-        lambda: client.put("expiring", "v", expires_ms=later_ms),
-        lambda: client.set_add("set", "x"),
-        lambda: create_set_concurrently(cluster, client, "mixed", x=None, y=later_ms),
-    )
-    for expected, write in enumerate(writes, 1):
-        write()
-        write_backup(client, "shop", tmp_path / str(expected), r=3)
-        assert read_manifest(tmp_path / str(expected)).format == expected
+@pytest.mark.parametrize("number", range(1, backup.FORMAT + 1))
+def test_backup_has_the_current_format_and_any_earlier_one_is_read(up, tmp_path, number):
+    client = up()[1]
+    client.put("plain", "v")
+    write_backup(client, "shop", tmp_path, r=3)
+    assert read_manifest(tmp_path).format == backup.FORMAT
+    manifest = msgspec.structs.replace(read_manifest(tmp_path), format=number)
+    (tmp_path / backup.MANIFEST_FILE).write_bytes(msgspec.json.encode(manifest))
+    assert read_manifest(tmp_path) == manifest
 
 
 @pytest.mark.parametrize(
