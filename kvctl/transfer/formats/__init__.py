@@ -7,7 +7,7 @@
   (`--key`, looked up by `json_path`), `json_map` (one object of keys and values), `json_tables`
   (pandas) and `etcd_consul_input` (etcd and Consul).
 * `csv_input` reads tables, whose rows come from `quoting` (CSV and TSV, with `cassandra_csv` for
-  cqlsh and DSBulk) or `text_table` (drawn with rules). `csv_layout` finds the header and columns.
-  `quoting_doubts` rejects the rows that have a second reading, and `csv_dump` defines the CSV that
-  `dump` writes.
+  cqlsh and DSBulk) or `text_table` (drawn with rules, and cut by `table_cells`). `csv_layout` finds
+  the header and columns. `quoting_doubts` rejects the rows that have a second reading, and
+  `csv_dump` defines the CSV that `dump` writes.
 """

@@ -32,6 +32,7 @@ from kvctl.transfer.formats.key_template import KeyTemplate
 from kvctl.transfer.formats.quoting import (
     NULL,
     QUOTING_HINT,
+    SourcedRow,
     cassandra_rows,
     csv_rows,
     encoding_error,
@@ -128,7 +129,6 @@ def _open_delimited(
 ) -> tuple[_Table, Iterator[Row]]:
     """Return the converter for CSV or TSV, and the data rows."""
     lines, delimiter = chain(start.lines, lines), start.delimiter
-    padding = _padding(start, options)
     if options.quoting == "backslash":
         rows = escaped_rows(lines, delimiter)
     elif options.quoting in DIALECTS:
@@ -136,19 +136,49 @@ def _open_delimited(
     elif options.quoting == "none":
         rows = unquoted_rows(lines, delimiter)
     else:
-        sourced = csv_rows(lines, delimiter, is_spaced=bool(padding))
-        if options.quoting:
-            rows = ((source[0][0], cells) for source, cells in sourced)
-        else:
-            rows = reject_doubtful(sourced, delimiter, has_header=start.has_header)
-    number, first = next(rows, (0, []))
-    if isinstance(first, InvalidRequestError):
-        raise InvalidRequestError(f"line {number}: {first.message}", hint=first.hint)
-    first_row = significant_cells(first, start.has_header, options)
-    table = _Table(first_row, start, options, report, padding=padding)
-    if not start.has_header and len(first_row) < len(first):
+        sourced = csv_rows(lines, delimiter, is_spaced=bool(_padding(start, options)))
+        if not options.quoting:
+            return _open_guessed(start, sourced, options, report)
+        rows = ((source[0][0], cells) for source, cells in sourced)
+    first = next(rows, (0, []))
+    table = _delimited_table(first, start, options, report)
+    return table, rows if start.has_header else chain([first], rows)
+
+
+def _open_guessed(
+    start: TableStart, sourced: Iterator[SourcedRow], options: ReadOptions, report: InputReport
+) -> tuple[_Table, Iterator[Row]]:
+    """Open a table that is presumed to use CSV quoting, and reject the rows that may not."""
+    source, cells = next(sourced)
+    table = _delimited_table((source[0][0], cells), start, options, report)
+    rows = reject_doubtful(
+        chain([(source, cells)], sourced),
+        start.delimiter,
+        table.loaded_columns,
+        has_header=start.has_header,
+    )
+    first = next(rows)
+    _require_cells(first)
+    return table, rows if start.has_header else chain([first], rows)
+
+
+def _delimited_table(
+    first: Row, start: TableStart, options: ReadOptions, report: InputReport
+) -> _Table:
+    cells = _require_cells(first)
+    first_row = significant_cells(cells, start.has_header, options)
+    table = _Table(first_row, start, options, report, padding=_padding(start, options))
+    if not start.has_header and len(first_row) < len(cells):
         table.overflow_hint = "if the table has more columns, pass both --key and --value"
-    return table, rows if start.has_header else chain([(number, first)], rows)
+    return table
+
+
+def _require_cells(first: Row) -> list[str]:
+    """Return the cells of a table's first row. Raise `InvalidRequestError` if it is invalid."""
+    number, cells = first
+    if isinstance(cells, InvalidRequestError):
+        raise InvalidRequestError(f"line {number}: {cells.message}", hint=cells.hint)
+    return cells
 
 
 def _padding(start: TableStart, options: ReadOptions) -> str:
@@ -223,6 +253,14 @@ class _Table:
         report.key_column = self.key_index + 1
         report.value_column = None if self._value is None else self._value + 1
         report.description = self._describe(start)
+
+    @property
+    def loaded_columns(self) -> set[int]:
+        """The positions of the cells that make up a record."""
+        if self._value is None:
+            return {*range(self._width)}
+        dumped = (self._dump.key, self._dump.enc) if self._dump else ()
+        return {*self._key_columns, self._value, *self._expiry_columns.values(), *dumped}
 
     def record(self, cells: list[str]) -> LoadedRecord:
         """Return the record for a row. Raise `InvalidRequestError` if the row is invalid."""

@@ -4,14 +4,15 @@ r"""Rejection of rows that CSV quoting may have damaged, when `--quoting` was no
     a⇥1\n2         a backslash and an `n`, or a line break that `kvctl scan` escaped?
 
 Such a row is loaded only if another row shows that the writer follows CSV's rules. The doubtful row
-and those after it wait for that evidence, so that they keep their order.
+and those after it wait for that evidence, so that they keep their order. A row is not in doubt if
+its readings differ only in columns that the load ignores.
 """
 
 from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from enum import Enum
 
 from kvctl.transfer.formats.cassandra_csv import DIALECT_HINT
@@ -57,10 +58,13 @@ class _Doubt(Enum):
 
 
 def reject_doubtful(
-    rows: Iterator[SourcedRow], delimiter: str, *, has_header: bool
+    rows: Iterator[SourcedRow], delimiter: str, columns: Collection[int], *, has_header: bool
 ) -> Iterator[Row]:
-    """Yield the rows in order, with an error in place of each one that remains doubtful."""
-    evidence = _Evidence(delimiter, has_header)
+    """Yield the rows in order, with an error in place of each one that remains doubtful.
+
+    `columns` has the positions of the cells that are loaded.
+    """
+    evidence = _Evidence(delimiter, columns, has_header)
     waiting: deque[tuple[Row, list[_Doubt], int]] = deque()
     """Each row with its doubts, and the offset in the input at which it ends."""
     offset = 0
@@ -86,8 +90,9 @@ def reject_doubtful(
 class _Evidence:
     """What the rows so far reveal about the tool that wrote them."""
 
-    def __init__(self, delimiter: str, has_header: bool) -> None:
+    def __init__(self, delimiter: str, columns: Collection[int], has_header: bool) -> None:
         self._delimiter = delimiter
+        self._columns = columns
         self._has_header = has_header
         self._ruled_out: set[_Doubt] = set()
 
@@ -118,7 +123,17 @@ class _Evidence:
                     self._ruled_out.add(_Doubt.ESCAPES)
                 elif _COMMON_ESCAPE.search(cell) and not self._is_path(cell):
                     doubts.append(_Doubt.ESCAPES)
-        return doubts
+        return doubts if doubts and not self._has_one_reading(source, cells) else []
+
+    def _has_one_reading(self, source: list[Line], cells: list[str]) -> bool:
+        """Return True if every convention finds the same text in the columns that are loaded."""
+        pieces = source[0][1].split(self._delimiter)
+        if len(source) > 1 or len(pieces) != len(cells):
+            return False
+        if any(piece.endswith("\\") for piece in pieces[:-1]):  # It may escape the delimiter.
+            return False
+        loaded = (piece for index, piece in enumerate(pieces) if index in self._columns)
+        return not any("\\" in piece or piece.lstrip(" ").startswith('"') for piece in loaded)
 
     def _looks_like_rows(self, source: list[Line], cells: list[str]) -> bool:
         """Return True if a row has enough delimiters for two rows, not counting indentation."""

@@ -15,30 +15,27 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from itertools import pairwise
 from typing import NamedTuple
 
-from kvctl.text.width import cell_width
 from kvctl.transfer.formats.csv_layout import DELIMITERS, SEARCHED_LINES_MAX
 from kvctl.transfer.formats.quoting import encoding_error
 from kvctl.transfer.formats.reader_types import CHARS_MAX, Line, ReadOptions, Row
+from kvctl.transfer.formats.table_cells import (
+    BAR,
+    BARS,
+    EDGE,
+    JUNCTIONS,
+    PADDING,
+    STROKE,
+    CellSplitter,
+)
 from kvctl_node.errors import InvalidRequestError
 
 FOOTER = re.compile(r"\s*+(?:\(\d+ rows?(?: affected)?\)|\d+ rows? in set\b.*)\s*+")
 """The row count that psql, MySQL and sqlcmd print below a table."""
-_BARS = "|│║┃"
-_JUNCTIONS = "+┌┬┐├┼┤└┴┘╒╤╕╞╪╡╘╧╛╔╦╗╠╬╣╚╩╝┏┳┓┡╇┩╭╮╰╯"
-_PADDING = " \u00a0"
-"""A table that was copied from a web page can be padded with non-breaking spaces."""
-_RULE = re.compile(rf"[-=─═━:{_PADDING}{_BARS}{_JUNCTIONS}]++[\r\n]*+")
-_STROKE = re.compile(r":?[-=─═━]+:?")
-_BAR = re.compile(f"[{_BARS}]")
-_EDGE = re.compile(f"[{_BARS}{_JUNCTIONS}]")
-_UNESCAPED_BAR = re.compile(r"(?<!\\)\|")
+_RULE = re.compile(rf"[-=─═━:{PADDING}{BARS}{JUNCTIONS}]++[\r\n]*+")
 _EXPANDED_RECORD = re.compile(r"[-─]\[ RECORD 1 \]")
 _CODE_FENCE = "```"
-_CELL_CHARS_MAX = 32
-"""The limit on a character and its combining marks, which keeps `_by_cell` linear."""
 _WRAP_WIDTH = 60
 """The width at which sqlite3 wraps a cell."""
 _EXPORT_HINT = "export the data as CSV or JSON instead"
@@ -59,7 +56,7 @@ def is_rule(text: str) -> bool:
     if not _RULE.fullmatch(text):
         return False
     is_placeholders = {*text.strip().split("|")} in ({"-"}, {"="})  # a row such as `-|-`
-    return len(_STROKE.findall(text)) > 1 and not is_placeholders and not {"-", "="} <= {*text}
+    return len(STROKE.findall(text)) > 1 and not is_placeholders and not {"-", "="} <= {*text}
 
 
 def find_drawing(lines: Iterator[Line], seen: list[Line], options: ReadOptions) -> Drawing | None:
@@ -85,7 +82,7 @@ def find_drawing(lines: Iterator[Line], seen: list[Line], options: ReadOptions) 
                 return Drawing(above[-1], text.rstrip("\r\n"), top is not None, len(above) - 1)
             top = len(above) if text.lstrip()[0] not in "-|:" else None
         elif text.strip():
-            if top is not None and not _BAR.search(text) and len(above) > top:
+            if top is not None and not BAR.search(text) and len(above) > top:
                 top = None  # The rule was only a decoration.
             above.append((number, text))
             found = {
@@ -101,79 +98,9 @@ def find_drawing(lines: Iterator[Line], seen: list[Line], options: ReadOptions) 
 
 
 def _is_header(text: str, rule: str) -> bool:
-    cells = _Splitter(rule.rstrip("\r\n")).split(text.rstrip("\r\n"))
+    header = text.rstrip("\r\n")
+    cells = CellSplitter(rule.rstrip("\r\n"), header).split(header)
     return cells is not None and any(cell.strip() for cell in cells[1:])
-
-
-class _Splitter:
-    """A splitter that divides a line into the padded cells that a rule describes."""
-
-    def __init__(self, rule: str) -> None:
-        self._rule = rule
-        self._strokes = [stroke.span() for stroke in _STROKE.finditer(rule)]
-        self._edges = [edge.start() for edge in _EDGE.finditer(rule)]
-        self._has_border = bool(_EDGE.match(rule.lstrip()))
-        self._is_markdown = "|" in rule
-
-    def split(self, text: str) -> list[str] | None:
-        """Return the cells, or None if the line does not fit the rule."""
-        if self._edges and (cells := self._split_at_bars(text)):
-            return cells
-        # Some tools pad to a number of characters, and others to a number of terminal cells.
-        is_by_character = text.isascii() or len(text) == len(self._rule)
-        for by_character in (is_by_character, not is_by_character):
-            if cells := self._split_at_positions(list(text) if by_character else _by_cell(text)):
-                return cells
-        return None
-
-    def _split_at_bars(self, text: str) -> list[str] | None:
-        candidates = [_BAR.split(text)]
-        if self._is_markdown and "\\|" in text:
-            candidates.insert(0, [cell.replace("\\|", "|") for cell in _UNESCAPED_BAR.split(text)])
-        for cells in candidates:
-            if not self._has_border and len(cells) == len(self._strokes):
-                return cells
-            if len(cells) == len(self._strokes) + 2 and not (cells[0] + cells[-1]).strip():
-                return cells[1:-1] if self._has_border or self._is_markdown else None
-        return None
-
-    def _split_at_positions(self, columns: list[str]) -> list[str] | None:
-        if self._edges:
-            if not all(_BAR.match("".join(columns[edge : edge + 1])) for edge in self._edges):
-                return None
-            bounds = [-1, *self._edges, len(columns)]
-            cells = ["".join(columns[start + 1 : end]) for start, end in pairwise(bounds)]
-            if self._has_border and not (cells[0] + cells[-1]).strip():
-                cells = cells[1:-1]
-            return cells if len(cells) == len(self._strokes) else None
-        gaps = (columns[end:start] for (_, end), (start, _) in pairwise(self._strokes))
-        if any(not column or column not in _PADDING for gap in gaps for column in gap):
-            return None
-        bounds = [0, *(start for start, _ in self._strokes[1:]), len(columns)]
-        return ["".join(columns[start:end]) for start, end in pairwise(bounds)]
-
-    def continued(self, text: str, cells: list[str]) -> list[bool]:
-        """Return whether each padded cell ends with psql's mark for a line break."""
-        if self._is_markdown or not self._edges:
-            return [False] * len(cells)
-        marks = [cell.endswith(("+", "↵")) for cell in cells]
-        # Without a border, the last cell is padded only if it has a mark.
-        marks[-1] = marks[-1] and len(_by_cell(text)) == len(self._rule)
-        return marks
-
-
-def _by_cell(text: str) -> list[str]:
-    """Return the text in each terminal cell. The second cell of a wide character is empty."""
-    columns: list[str] = []
-    for character in text:
-        cells = cell_width(character)
-        if cells == 0 and columns and len(columns[-1]) < _CELL_CHARS_MAX:
-            columns[-1] += character
-        elif cells == 2:
-            columns += (character, "")
-        else:
-            columns.append(character)
-    return columns
 
 
 class DrawnRows:
@@ -181,9 +108,10 @@ class DrawnRows:
 
     def __init__(self, drawing: Drawing) -> None:
         self._drawing = drawing
-        self._splitter = _Splitter(drawing.rule)
-        cells = self._splitter.split(drawing.header[1].rstrip("\r\n")) or []
-        self.header = [cell.strip(_PADDING) for cell in cells]
+        header = drawing.header[1].rstrip("\r\n")
+        self._splitter = CellSplitter(drawing.rule, header)
+        cells = self._splitter.split(header) or []
+        self.header = [cell.strip(PADDING) for cell in cells]
 
     def read(self, lines: Iterator[Line], key: int) -> Iterator[Row]:
         """Yield each row below the header, once the next line shows that the row is complete."""
@@ -218,7 +146,7 @@ class DrawnRows:
         """Return True for a rule, but not for a row of dashes such as `| -- | -- |`."""
         if not is_rule(text):
             return False
-        if _BAR.search(text) or not _EDGE.search(text):
+        if BAR.search(text) or not EDGE.search(text):
             return "--|" in text or text == self._drawing.rule or " ---" in text
         return True
 
@@ -229,7 +157,7 @@ class DrawnRows:
         while True:
             size += len(text)
             cells = self._splitter.split(text)
-            if cells is None or size > CHARS_MAX:
+            if cells is None or size > CHARS_MAX or _fills_closed_cell(cells, is_open):
                 return InvalidRequestError(
                     "the line does not fit the table's columns", hint=_EXPORT_HINT
                 )
@@ -238,11 +166,16 @@ class DrawnRows:
             marks = self._splitter.continued(text, cells)
             for part, cell, is_marked, is_used in zip(parts, cells, marks, is_open, strict=True):
                 if is_used:
-                    content = (cell[:-1] if is_marked else cell).rstrip(_PADDING)
-                    part.append(content.removeprefix(" ") if part else content.lstrip(_PADDING))
+                    content = (cell[:-1] if is_marked else cell).rstrip(PADDING)
+                    part.append(content.removeprefix(" ") if part else content.lstrip(PADDING))
             if not any(marks):
                 return ["\n".join(part) for part in parts]
             text, is_open = next(lines, (0, ""))[1].rstrip("\r\n"), marks
+
+
+def _fills_closed_cell(cells: list[str], is_open: list[bool]) -> bool:
+    """Return True if a line has text in a cell that the previous line did not mark as continued."""
+    return any(cell.strip() and not is_used for cell, is_used in zip(cells, is_open, strict=True))
 
 
 def _continues(previous: list[str], cells: list[str], key: int) -> bool:

@@ -68,6 +68,27 @@ def test_a_table_with_one_reading_is_loaded(
     assert (outcome.code, outcome.stderr, stored_values(store)["a1"]) == (0, "", value)
 
 
+@pytest.mark.parametrize(
+    ("row", "options", "expected"),
+    [
+        ("1\tDune\ta\\nb", "--value title", {"1": "Dune"}),
+        ("1\tDune\t\\N", "--value title", {"1": "Dune"}),
+        ('1\tDune\t5\\" disk', "--value title", {"1": "Dune"}),
+        ("1\tDune\ta\\nb", "--value note", {}),
+        ("1\tDune\ta\\nb", "", {}),
+        ("1\\t\tDune\tx", "--value title", {}),
+        ('1\t"Dune"\t\\N', "--value title", {}),
+        ('1\tDune\\\t5\\" disk', "--value note", {}),
+    ],
+)
+def test_only_the_columns_that_are_loaded_can_be_in_doubt(
+    row: str, options: str, expected: dict[str, str], kvctl: Command, store: FakeClient
+) -> None:
+    content = f"id\ttitle\tnote\n{row}\n".encode()
+    outcome = kvctl("load", "--key", "id", *options.split(), stdin=content)
+    assert (outcome.code, stored_values(store)) == (0 if expected else 1, expected)
+
+
 def test_rows_wait_for_evidence_in_order_and_within_a_bound(
     kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -190,6 +211,56 @@ def test_an_irregular_drawing_is_read_correctly_or_rejected(
 ) -> None:
     outcome = kvctl("load", stdin=content.encode())
     assert (outcome.code, stored_values(store)) == (code, expected), outcome.stderr
+
+
+PSQL_WIDTHS = {"x": 1, "की": 2, "न्": 1, "👍🏽": 4, "日": 2, "e\u0301": 1, "|": 1, " ": 1}
+"""The number of columns that psql 15 gives each piece of text."""
+_PIECES = st.lists(st.sampled_from(sorted(PSQL_WIDTHS)), min_size=1, max_size=6).filter(
+    lambda pieces: " " not in (pieces[0], pieces[-1])
+)
+
+
+def read_pairs(lines: list[str]) -> list[tuple[str, str] | None]:
+    """Return each row's key and value, or None if the row is rejected."""
+    entries = read_entries(iter(["\n".join(lines).encode()]), ReadOptions(), InputReport())
+    return [
+        (record.key, record.versions[0].decode()) if isinstance(record, LoadedRecord) else None
+        for _, _, record in entries
+    ]
+
+
+@given(st.lists(st.tuples(_PIECES, _PIECES), min_size=1, max_size=3))
+def test_a_borderless_psql_table_is_cut_at_psql_widths(rows: list[tuple[list[str], ...]]) -> None:
+    def width(pieces: list[str]) -> int:
+        return sum(map(PSQL_WIDTHS.__getitem__, pieces))
+
+    keys, values = (max(5, *map(width, column)) for column in zip(*rows, strict=True))
+    lines = [f"{'key':^{keys}} {'value':^{values}} ", f"{'-' * keys} {'-' * values}"]
+    lines += ["".join([*key, " " * (keys - width(key) + 1), *value]) for key, value in rows]
+    assert read_pairs(lines) == [("".join(key), "".join(value)) for key, value in rows]
+
+
+@pytest.mark.parametrize(
+    ("lines", "expected"),
+    [
+        ([" key | value ", "-----+-------", " a|की| x"], [("a|की", "x")]),
+        ([" key | value ", "-----+-------", " a   | की   +", "     | b"], [("a", "की\nb")]),
+        ([" key | value ", "-----+-------", " a   | 1    +", " b   | 2"], [None]),
+        (["key       value", "--------  -----", "कीकीकीकी  x"], [("कीकीकीकी", "x")]),
+        (["key    value", "-----  -----", "न्न्न  x    "], [("न्न्न", "x")]),
+        (["key   value", "----- -----", "न्न्न x    "], [("न्न्न", "x")]),
+        (["key     value", "------  -----", "日本語  x       "], [None]),
+        (["key  value ", "---- -----", "कीकीकी x"], [None]),
+    ],
+    ids=[
+        *("bar in a cell", "line break", "false line break", "trimmed", "sqlite3", "sqlcmd"),
+        *("two fits", "no fit"),
+    ],
+)
+def test_a_row_is_cut_at_the_widths_of_its_tool_or_rejected(
+    lines: list[str], expected: list[tuple[str, str] | None]
+) -> None:
+    assert read_pairs(lines) == expected
 
 
 @pytest.mark.parametrize(
