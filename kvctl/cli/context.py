@@ -22,6 +22,7 @@ from kvctl.paths import choose_cluster, cluster_names
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output
 from kvctl.terminal.progress import delayed_progress
 from kvctl.text.command_hints import NO_WILDCARDS, kvctl_command
+from kvctl.text.escaping import shell_join
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -240,8 +241,8 @@ class Invocation:
             hint = f"run `{self.suggest(name, options=[flag, literal])}` instead"
         else:
             hint = f"run `{self.suggest(name, *filter(None, [literal]))}` instead"
-        if not flag:
-            hint += ", or put `--` before the prefix if you mean the character"
+        ending = f"end the command with `{shell_join(flag, '--', text)}`"
+        hint += f", or {ending if flag else 'put `--` before the prefix'} if you mean the character"
         raise InvalidRequestError(NO_WILDCARDS, hint=hint)
 
     def note_if_stopped(self) -> None:

@@ -149,7 +149,13 @@ class Command:
         parser = self.parser or extract_options
         if "--" in words:
             given[AFTER_OPTIONS] = self._after_options(words)
+            if not given[AFTER_OPTIONS] and self._ends_with_literal_prefix(words):
+                given[AFTER_OPTIONS], words = words[-1:], [*words[:-2], words[-1]]
         return parser(self.path, words, self.parameters, given)
+
+    def _ends_with_literal_prefix(self, words: list[str]) -> bool:
+        """Return True for `--prefix -- PREFIX`, which marks the option's value as literal."""
+        return "--prefix" in self._options and words[-3:-1] == ["--prefix", "--"]
 
     def _after_options(self, words: list[str]) -> list[str]:
         """Return the words after the first `--` that is not the value of an option."""

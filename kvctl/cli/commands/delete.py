@@ -71,8 +71,9 @@ def delete(
 
     With --prefix, the command prints the number of deleted keys. It is not atomic, so keys that are
     written meanwhile may survive. If it fails partway, it reports what remains and exits with
-    code 4. A prefix with a `*` is an error if it matches no key. --dry-run fails if too few
-    replicas of a key respond for W; it does not check --level.
+    code 4. A prefix with a `*` is an error if it matches no key, unless the command ends with
+    `--prefix -- PREFIX`. --dry-run fails if too few replicas of a key respond for W; it does not
+    check --level.
 
     Examples:
       kvctl del user:1
@@ -88,7 +89,9 @@ def delete(
     if key_prefix is not None:
         if key is not None:
             hint = ""
-            if key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
+            if key_prefix == b"--":
+                hint = "put `--prefix -- PREFIX` last, after all other options"
+            elif key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
                 options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
                 hint = f"run `{run.suggest('del', options=options)}` to match keys by prefix"
             raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)

@@ -57,7 +57,7 @@ def dump(
     during the dump can have either its old or its new value.
 
     The argument is a key prefix. If it matches no key and looks like a file name, a pattern or a
-    URL, the exit code is 2.
+    URL, the exit code is 2, unless it follows `--`.
 
     With --target, keys that the record format cannot represent, such as Redis lists, are skipped
     with a warning, and the exit code is 1.
@@ -135,7 +135,7 @@ def _require_empty_source(run: Invocation, prefix: bytes, store: StoreClient | N
     """Raise `InvalidRequestError` if a mistake explains why the scan found no records."""
     if store is None:
         run.engine.require_records_table()
-    if store is None or not store.skipped:
+    if (store is None or not store.skipped) and run.words_before_separator("prefix"):
         _reject_mistaken_prefix(run, prefix)
 
 
@@ -150,7 +150,8 @@ def _reject_mistaken_prefix(run: Invocation, prefix: bytes) -> None:
         command = run.suggest("dump", *filter(None, [text.partition("*")[0]]))
         raise InvalidRequestError(
             f"no key has the prefix '{text}', in which * is not a wildcard",
-            hint=f"run `{command}` to export every key that starts with the text before it",
+            hint=f"run `{command}` to export every key that starts with the text before it, or "
+            "put `--` before the prefix if you mean the character",
         )
     if _is_file_name(text):
         raise InvalidRequestError(
