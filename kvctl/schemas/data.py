@@ -253,18 +253,14 @@ class RecordContent(Document, kw_only=True):
     """The content of a record: either a single value or a list of siblings."""
 
     value: str | UnsetType | None = UNSET
-    """The value, encoded as specified by `enc`. Omitted if the key has siblings or expires."""
-    expiring_value: str | UnsetType = UNSET
-    """Present instead of `value` if the value expires."""
+    """The value, encoded as specified by `enc`. Omitted if the key has siblings."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
     """Encoding of `value`: `utf-8`, or `base64` if binary."""
     expires_ms: int | UnsetType = UNSET
-    """Unix time in milliseconds at which `expiring_value` expires."""
+    """Unix time in milliseconds at which `value` expires. Absent if it never does."""
     siblings: list[VersionDocument] | UnsetType = UNSET
     """The key's concurrent versions. Present instead of `value` and `enc` if there is more than
     one."""
-    expiring_siblings: list[VersionDocument] | UnsetType = UNSET
-    """Present instead of `siblings` if any of the versions expires."""
 
 
 class RecordDocument(RecordContent, kw_only=True):

@@ -85,8 +85,9 @@ def load(
     counter. See `kvctl help records-reference` for all formats.
 
     A rejected record does not stop the import. Each reason for rejection is reported once, at the
-    end. The exit code is 1 if any record was rejected, or if --key or --key-template gave different
-    records the same key. Otherwise, it is 4 if the outcome of any write is unknown.
+    end. The exit code is 1 if any record was rejected, if an export says that it is incomplete, or
+    if --key or --key-template gave different records the same key. Otherwise, it is 4 if the
+    outcome of any write is unknown.
 
     If all nodes stop responding or acknowledging writes, the import stops and reports what was
     stored. The exit code is then 4 if any record may have been stored, and 5 otherwise.
@@ -133,6 +134,7 @@ def load(
         with _input_progress(run, "load", stream, size) as progress, reporter.summarizing(loader):
             loader.load(client, entries, progress.advance)
     reporter.require_distinct_keys()
+    reporter.require_complete_input()
     return load_exit_code(loader.tally)
 
 
@@ -168,6 +170,7 @@ def _dry_run(
     preview.report(run.out)
     reporter.warn_about_input()
     reporter.require_distinct_keys(dry_run=True)
+    reporter.require_complete_input()
     return ExitCode.NO if preview.rejected else ExitCode.DONE
 
 

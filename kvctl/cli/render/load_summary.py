@@ -29,6 +29,12 @@ class RepeatedKeyError(KvctlError):
     exit_code = ExitCode.NO
 
 
+class IncompleteInputError(KvctlError):
+    """The input says that it holds only some of its source's records."""
+
+    exit_code = ExitCode.NO
+
+
 class LoadReporter:
     """A reporter that prints the errors and final summary of an import."""
 
@@ -54,6 +60,14 @@ class LoadReporter:
     def watch_keys(self, entries: Iterator[InputEntry]) -> Iterator[InputEntry]:
         """Yield the entries, and remember them for `require_distinct_keys`."""
         return self._collisions.watch(entries)
+
+    def require_complete_input(self) -> None:
+        """Raise `IncompleteInputError` if the input ended before the last page of an export."""
+        if name := self.input.next_page_field:
+            raise IncompleteInputError(
+                f"the export is incomplete: its field `{name}` says that more records follow",
+                hint="export again without a limit, or load the remaining pages too",
+            )
 
     def require_distinct_keys(self, *, dry_run: bool = False) -> None:
         """Raise `RepeatedKeyError` if the watched entries have different records for one key."""
@@ -119,10 +133,6 @@ class LoadReporter:
         """Print the readers' warnings."""
         for name in sorted(self.input.ignored_fields):
             self._out.warn(f"ignored unknown field {name!r} in some records")
-        if self.input.is_partial_export:
-            self._out.warn(
-                "etcd has more keys than this export", "export without --limit to get every key"
-            )
 
 
 @contextmanager

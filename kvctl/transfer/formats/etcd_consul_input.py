@@ -109,7 +109,7 @@ def parse_etcd(
         raise InvalidRequestError(
             "the etcd export contains keys but no values", hint="export without --keys-only"
         )
-    report.is_partial_export = response.more  # Every page but the last has this flag.
+    report.next_page_field = "more" if response.more else ""  # Only the last page counts.
     for pair in response.kvs or ([] if response.header is not None else [response]):
         try:
             if pair.key is None:

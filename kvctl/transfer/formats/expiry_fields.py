@@ -1,7 +1,8 @@
 """The fields and columns, other than `key` and `value`, that say when a record expires.
 
 kvctl's own `expires_ms` is an absolute time. A field such as `ttl` has an unknown unit and start,
-so its record is rejected instead of being stored forever.
+so its record is rejected instead of being stored forever. So is one whose `expires_ms` is too small
+to be in milliseconds, instead of being skipped as expired.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import re
 from collections.abc import Mapping
 
 from kvctl.transfer.formats.reader_types import (
+    InputEntry,
     LoadedRecord,
     RefusedRecordError,
     normalize_name,
@@ -19,6 +21,8 @@ from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.config.parsing import is_integer
 
 EXPIRES_MS = "expires_ms"
+PLAUSIBLE_MS_MIN = 978_307_200_000
+"""The start of 2001. A smaller number is a duration, or a Unix time in seconds."""
 IGNORE_TTL_HINT = "pass --ignore-ttl to store such records permanently"
 _NAME = re.compile(r"(?:p?ttl|expir(?:es?|y|ation))[_-]?(?:at|in|time|m?s|secs?|seconds|millis)?")
 _NEVER = ("", "0", "-1", "false", "never", "none", "null")
@@ -58,10 +62,26 @@ def with_expiry(record: LoadedRecord, expiry: tuple[int, ...]) -> LoadedRecord:
     return record._replace(expires_ms=tuple(times))
 
 
+def reject_mistaken_unit(entry: InputEntry) -> InputEntry:
+    """Return the entry, or one with an error if its record expires before 2001."""
+    record = entry.record
+    if isinstance(record, LoadedRecord):
+        for time_ms in record.expires_ms:
+            if time_ms is not None and time_ms < PLAUSIBLE_MS_MIN:
+                error = RefusedRecordError(
+                    record.key,
+                    f"`{EXPIRES_MS}` {time_ms} is before 2001, so it is not a Unix time in "
+                    "milliseconds",
+                    "multiply a time in seconds by 1000, or add the current time to a duration",
+                )
+                return entry._replace(record=error)
+    return entry
+
+
 def invalid_expiry(key: str, given: object) -> RefusedRecordError:
     """Return the error for an `expires_ms` that is not a valid time."""
     return RefusedRecordError(
         key,
-        f"`{EXPIRES_MS}` must be between 1 and {EXPIRES_MS_MAX}, not {given}",
+        f"`{EXPIRES_MS}` must be a time between the years 2001 and 9999, not {given}",
         "use a Unix time in milliseconds, or omit the field to store the value permanently",
     )

@@ -8,7 +8,8 @@ from itertools import chain
 
 from kvctl.transfer.formats.csv_input import read_csv
 from kvctl.transfer.formats.csv_layout import ONE_COLUMN_HINT
-from kvctl.transfer.formats.input_stream import as_stream, as_utf8, decompress
+from kvctl.transfer.formats.expiry_fields import reject_mistaken_unit
+from kvctl.transfer.formats.input_stream import as_stream, as_utf8, decompress, reject_archives
 from kvctl.transfer.formats.json_input import read_json
 from kvctl.transfer.formats.reader_types import InputEntry, InputReport, LoadedRecord, ReadOptions
 from kvctl.transfer.formats.text_table import is_rule
@@ -30,7 +31,13 @@ def read_entries(
 
     Raise `InvalidRequestError` if the entire input is unreadable or ambiguous.
     """
-    chunks = as_utf8(decompress(chunks), options.encoding)
+    text = as_utf8(reject_archives(decompress(chunks)), options.encoding)
+    yield from map(reject_mistaken_unit, _read_text(text, options, report))
+
+
+def _read_text(
+    chunks: Iterator[bytes], options: ReadOptions, report: InputReport
+) -> Iterator[InputEntry]:
     has_table_options = bool(
         options.header is not None or options.delimiter or options.skip_lines or options.quoting
     )

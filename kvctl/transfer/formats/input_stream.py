@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import io
 import json
+import re
 import select
 import zlib
 from collections.abc import Callable, Iterator
@@ -23,6 +24,24 @@ ENCODING_HINT = (
     "specify the input's encoding, such as --encoding windows-1252; if it is an archive or a "
     "spreadsheet, extract it or save it as CSV first"
 )
+_ARCHIVES = (
+    (
+        rb"(?s).{257}ustar(?:  )?\0",
+        "a tar archive",
+        "list its files with `tar -tf FILE` and load one with `tar -xOf FILE MEMBER | kvctl load`, "
+        "or extract a backup with `tar -xf FILE` and run `kvctl restore DIR`",
+    ),
+    (
+        rb"PK\x03\x04",
+        "a zip archive or a spreadsheet",
+        "run `unzip -p FILE MEMBER | kvctl load`, or save the spreadsheet as CSV",
+    ),
+    (rb"BZh[1-9]1AY&SY", "compressed with bzip2", "run `bzip2 -dc FILE | kvctl load`"),
+    (rb"\xfd7zXZ\0", "compressed with xz", "run `xz -dc FILE | kvctl load`"),
+    (rb"\x28\xb5\x2f\xfd", "compressed with zstd", "run `zstd -dc FILE | kvctl load`"),
+)
+"""The signature of each container that `load` does not open, its description, and a hint."""
+_ARCHIVE_SIGNATURE_BYTES = 265
 
 
 def read_chunks(stream: IO[bytes], on_idle: Callable[[], None]) -> Iterator[bytes]:
@@ -78,6 +97,18 @@ def _gunzip(chunks: Iterator[bytes]) -> Iterator[bytes]:
                 yield content
     if not member.eof:
         raise InvalidRequestError("the gzip data is truncated", hint=hint)
+
+
+def reject_archives(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield the chunks, but raise `InvalidRequestError` once they show an archive's signature."""
+    start = b""
+    while len(start) < _ARCHIVE_SIGNATURE_BYTES and (chunk := next(chunks, None)) is not None:
+        start += chunk
+        for signature, description, hint in _ARCHIVES:
+            if re.match(signature, start):
+                raise InvalidRequestError(f"the input is {description}", hint=hint)
+        yield chunk
+    yield from chunks
 
 
 def as_utf8(chunks: Iterator[bytes], encoding: str | None) -> Iterator[bytes]:

@@ -19,7 +19,7 @@ from kvctl.transfer.formats import etcd_consul_input, json_map
 from kvctl.transfer.formats.expiry_fields import is_expiry_field, with_expiry
 from kvctl.transfer.formats.json_objects import object_expiry, parse_object
 from kvctl.transfer.formats.json_path import field_hint, find_field, is_scalar
-from kvctl.transfer.formats.json_tables import JsonTable, find_table
+from kvctl.transfer.formats.json_tables import JsonTable, find_next_page_field, find_table
 from kvctl.transfer.formats.jsonl import (
     Fields,
     MalformedJsonError,
@@ -86,6 +86,7 @@ def read_json(
             if len(start) > 1:
                 may_be_map = fields.keys().isdisjoint(_fields_if_valid(start[1][1]) or ())
             elif table := _choose_table(fields, names):
+                report.next_page_field = find_next_page_field(fields)
                 yield from _table_entries(start[0][0], table, options, report)
                 return
             elif not names and json_map.is_map(fields):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.transfer.formats.expiry_fields import is_expiry_field, read_expiry
+from kvctl.transfer.formats.expiry_fields import EXPIRES_MS, is_expiry_field, read_expiry
 from kvctl.transfer.formats.json_path import field_hint, find_field, members
 from kvctl.transfer.formats.json_tables import INDEX
 from kvctl.transfer.formats.jsonl import Fields, key_text, parse_fields, typed_content, value_text
@@ -48,6 +48,8 @@ def parse_object(
     if is_guessed and _would_damage_dump(fields, value_field):
         raise RefusedRecordError(key, "ambiguous format: the record is from a dump", _DUMP_HINT)
     has_expiry = bool(value_field) and options.reads_expiry
+    if EXPIRES_MS in fields and value_field == "value" and options.format == "auto":
+        has_expiry |= _has_encoding(fields)  # The copy of a dumped value must expire with it.
     expiry = object_expiry(key, fields, options) if has_expiry else ()
     return LoadedRecord(key, (value.encode(),), expiry)
 
@@ -56,6 +58,11 @@ def object_expiry(key: str, fields: Fields, options: ReadOptions) -> tuple[int, 
     """Apply `read_expiry` to the fields of an object."""
     texts = {name: value_text(raw) or "" for name, raw in fields.items() if is_expiry_field(name)}
     return read_expiry(key, texts, ignore_ttl=options.ignore_ttl)
+
+
+def _has_encoding(fields: Fields) -> bool:
+    """Return True if an object has an `enc` field such as `dump` writes."""
+    return bytes(fields.get("enc", b"")) in (b'"utf-8"', b'"base64"')
 
 
 def _would_damage_dump(fields: Fields, value_field: str | None) -> bool:
@@ -69,7 +76,7 @@ def _would_damage_dump(fields: Fields, value_field: str | None) -> bool:
         fields.get(name, b"") for name in ("siblings", "expiring_siblings", "typed_siblings")
     )
     return (
-        (enc in (b'"utf-8"', b'"base64"') and not {"value", "expiring_value"}.isdisjoint(fields))
+        (_has_encoding(fields) and not {"value", "expiring_value"}.isdisjoint(fields))
         or typed_content(fields) is not None
         or any(b'"enc"' in bytes(raw) for raw in versions)
     )

@@ -52,6 +52,14 @@ class JsonTable(NamedTuple):
     """False if the object is just as likely to be a map of keys to values."""
 
 
+def find_next_page_field(fields: Fields) -> str:
+    """Return the field with which a response of etcd or DynamoDB says that it is not the last."""
+    if "kvs" in fields and bytes(fields.get("more", b"")) == b"true":
+        return "more"
+    cursors = ("LastEvaluatedKey", "NextToken") if "Items" in fields else ()
+    return next((name for name in cursors if bytes(fields.get(name, b"null")) != b"null"), "")
+
+
 def find_table(fields: Fields, names: list[str]) -> JsonTable | None:
     """Return the table in an object, or None if it does not look like one.
 

@@ -1,7 +1,7 @@
 """The JSON Lines format of `load` and `dump`, which preserves every byte of a value.
 
     {"key":"user:1","value":"alice","enc":"utf-8"}
-    {"key":"session:9","expiring_value":"x","enc":"utf-8","expires_ms":1798761600000}
+    {"key":"session:9","value":"x","enc":"utf-8","expires_ms":1798761600000}
     {"key":"photo","value":"/9j/4AAQ...","enc":"base64"}
     {"key":"cart:7","siblings":[{"value":"a","enc":"utf-8","deleted":false,...},{...}]}
     {"key":"hits","type":"counter","total":42}
@@ -9,14 +9,13 @@
     {"key_base64":"/wA=","value":"a","enc":"utf-8"}
 
 The last form is for external stores, whose keys may not be UTF-8. It omits `key` so that a reader
-without support for binary keys rejects the record. Likewise, a record with an expiry has
-`expiring_value` or `expiring_siblings` in place of `value` or `siblings`, so that a reader that
-ignores `expires_ms` cannot store it permanently. `load` accepts either name.
+without support for binary keys rejects the record. In older dumps, a record with an expiry has
+`expiring_value` or `expiring_siblings` in place of `value` or `siblings`. `load` accepts either.
 
-For the same reason, a counter or a set has no `value`, and a list of siblings that includes one is
-named `typed_siblings`. A record that does have a `value` is a plain value whatever its `type`, and
-is rejected if it also has that type's content. If the parts of a counter or a set expire at
-different times, `by_expiry` lists them.
+A counter or a set has no `value`, so that no reader takes it for text, and a list of siblings that
+includes one is named `typed_siblings`. A record that does have a `value` is a plain value whatever
+its `type`, and is rejected if it also has that type's content. If the parts of a counter or a set
+expire at different times, `by_expiry` lists them.
 
 `load` also reads the `-o jsonl` output of `get`, `scan` and `conflicts`, which has the same fields.
 It ignores unknown fields, with one warning per name. Records do not have to be one per line (see
@@ -67,7 +66,7 @@ _CONTENT_FIELDS = {"counter": "total", "set": "elements"}
 _HINT = 'write each record as {"key": "...", "value": "..."}'
 _NO_VALUE_HINT = "name the value's field with --value, or pass `--key key` to store entire objects"
 _ADDED_VALUE_HINT = (
-    "in a dump, a key with siblings or a TTL has no `value`; skip such records with "
+    "if a filter added `value` to records that had none, skip those with "
     "`jq 'select(.value)'`, and change them with `kvctl resolve` or `kvctl update`"
 )
 _NULL = msgspec.Raw(b"null")
@@ -467,14 +466,10 @@ def record_document(result: KeyRecord) -> dict[str, Any]:
         [only] = siblings
         if "type" in only:
             return {**key, **_typed_fields(only)}
-        if "expires_ms" not in only:
-            return {**key, "value": only["value"], "enc": only["enc"]}
-        expiry = {"expires_ms": only["expires_ms"]}
-        return {**key, "expiring_value": only["value"], "enc": only["enc"], **expiry}
-    if any("type" in sibling for sibling in siblings):
-        return {**key, "typed_siblings": siblings}
-    has_expiry = any("expires_ms" in sibling for sibling in siblings)
-    return {**key, "expiring_siblings" if has_expiry else "siblings": siblings}
+        names = ("value", "enc", "expires_ms")
+        return key | {name: only[name] for name in names if name in only}
+    has_types = any("type" in sibling for sibling in siblings)
+    return {**key, "typed_siblings" if has_types else "siblings": siblings}
 
 
 def _typed_fields(version: dict[str, Any]) -> dict[str, Any]:

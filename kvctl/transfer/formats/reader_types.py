@@ -149,8 +149,8 @@ class InputReport:
     key_column: int | None = None
     value_column: int | None = None
     ignored_fields: set[str] = field(default_factory=set)
-    is_partial_export: bool = False
-    """Whether the input says that its source has more keys."""
+    next_page_field: str = ""
+    """The field with which the input's last page says that its source has more records, if any."""
 
 
 def normalize_name(name: str) -> str:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import bz2
 import gzip
+import io
 import json
 import lzma
-from collections.abc import Callable
+import tarfile
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -185,15 +187,6 @@ def test_record_that_only_resembles_an_export_is_loaded_unchanged(
     record = json.loads(content)
     outcome = kvctl("load", stdin=content.encode())
     assert (outcome.code, stored_values(store)) == (0, {record["key"]: record["value"]})
-
-
-@pytest.mark.parametrize("compress", [bz2.compress, lzma.compress])
-def test_other_compression_is_rejected_like_any_invalid_text(
-    compress: Callable[[bytes], bytes], kvctl: Command, store: FakeClient
-) -> None:
-    outcome = kvctl("load", stdin=compress(b'{"key":"a","value":"1"}\n' * 100))
-    assert outcome.code in (1, 2) and store.objects == {}
-    assert "--encoding" in outcome.stderr and "archive" in outcome.stderr
 
 
 @pytest.mark.parametrize(
@@ -421,12 +414,67 @@ def test_input_that_contradicts_its_options_stores_nothing(
     assert named in outcome.stderr
 
 
-@pytest.mark.parametrize(("pages", "warnings"), [([True], 1), ([True, False], 0)])
-def test_an_etcd_export_without_its_last_page_has_a_warning(
-    pages: list[bool], warnings: int, kvctl: Command, store: FakeClient
+@pytest.mark.parametrize(("pages", "code"), [([True], 1), ([True, False], 0)])
+def test_an_etcd_export_without_its_last_page_is_loaded_but_fails(
+    pages: list[bool], code: int, kvctl: Command, store: FakeClient
 ) -> None:
     page = {"header": {"revision": 4}, "kvs": [json.loads(ETCD_PAIR)]}
     content = "".join(json.dumps(page | {"more": more}) for more in pages)
     outcome = kvctl("load", "-q", stdin=content.encode())
-    assert (outcome.code, stored_values(store)) == (0, {"a": "1"})
-    assert outcome.stderr.count("warning: ") == warnings
+    assert (outcome.code, stored_values(store)) == (code, {"a": "1"})
+    assert outcome.stderr.count("incomplete") == code
+
+
+@pytest.mark.parametrize(
+    ("rows", "others", "code"),
+    [
+        ("kvs", {"more": True}, 1),
+        ("kvs", {"more": False}, 0),
+        ("Items", {"LastEvaluatedKey": {"id": "a"}}, 1),
+        ("Items", {"NextToken": "YQ=="}, 1),
+        ("Items", {"NextToken": None, "more": True}, 0),
+    ],
+)
+def test_a_page_that_names_a_next_one_fails_also_with_chosen_fields(
+    rows: str, others: dict, code: int, kvctl: Command, store: FakeClient
+) -> None:
+    content = json.dumps({rows: [{"id": "a", "n": "1"}], **others}).encode()
+    outcome = kvctl("load", "--key", "id", "--value", "n", stdin=content)
+    assert (outcome.code, stored_values(store)) == (code, {"a": "1"})
+
+
+ROWS = b"key,value\na,1\nb,2\nc,3\n"
+
+
+def tar_archive(mode: str, variant: int) -> bytes:
+    member, file = tarfile.TarInfo("rows.csv"), io.BytesIO()
+    member.size = len(ROWS)
+    with tarfile.open(fileobj=file, mode=mode, format=variant) as archive:
+        archive.addfile(member, io.BytesIO(ROWS))
+    return file.getvalue()
+
+
+def zip_archive() -> bytes:
+    file = io.BytesIO()
+    with zipfile.ZipFile(file, "w") as archive:
+        archive.writestr("rows.csv", ROWS)
+    return file.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("content", "command"),
+    [
+        (tar_archive("w:gz", tarfile.GNU_FORMAT), "tar -xOf"),
+        (tar_archive("w", tarfile.PAX_FORMAT), "tar -xOf"),
+        (zip_archive(), "unzip -p"),
+        (bz2.compress(ROWS), "bzip2 -dc"),
+        (lzma.compress(ROWS), "xz -dc"),
+    ],
+    ids=["tar.gz", "tar", "zip", "bzip2", "xz"],
+)
+def test_an_archive_is_rejected_with_the_command_that_extracts_it(
+    content: bytes, command: str, kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", "--no-header", stdin=content)
+    assert (outcome.code, store.objects) == (2, {})
+    assert command in outcome.stderr

@@ -17,9 +17,9 @@ RECORDS = b"""\
 {"key":"plain","value":"1"}
 {"key":"cart","siblings":[{"value":"x"},{"value":"y"}]}
 {"key":"deleted","siblings":[{"value":"x"},{"deleted":true}]}
-{"key":"one left","siblings":[{"value":"x"},{"value":"y","expires_ms":5}]}
+{"key":"one left","siblings":[{"value":"x"},{"value":"y","expires_ms":1000000000000}]}
 {"key":"hits","type":"counter","total":42}
-{"key":"expired","type":"counter","total":42,"expires_ms":5}
+{"key":"expired","type":"counter","total":42,"expires_ms":1000000000000}
 {"key":"tags","type":"set","elements":["blue","red"]}
 {"key":"mixed","typed_siblings":[{"value":"x"},{"type":"counter","total":1}]}
 nonsense

@@ -37,7 +37,7 @@ def test_a_ttl_is_rejected_unless_it_is_ignored(
 @pytest.mark.parametrize(
     "content",
     [
-        b"key,value,expires_ms\na,1,%d\nb,2,\nc,3,5\n",
+        b"key,value,expires_ms\na,1,%d\nb,2,\nc,3,978307200000\n",
         b"key,value,enc,ttl,expires_ms\na,MQ==,base64,60,%d.0\nb,2,utf-8\n",
         b'{"key":"a","value":"1","ttl":60,"expires_ms":%d}{"key":"b","value":"2"}',
         b'{"columns":["key","value","expires_ms"],"data":[["a","1",%d],["b","2",null]]}',
@@ -57,6 +57,35 @@ def test_an_invalid_expiry_cell_is_rejected(
 ) -> None:
     outcome = kvctl("load", stdin=b"key,value,expires_ms\na,1,%b\n" % cell)
     assert (outcome.code, simulated.stored_keys()) == (1, [])
+
+
+@pytest.mark.parametrize("time", [3_600_000, LATER_MS // 1000, 978_307_199_999])
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"key,value,expires_ms\na,1,%d\n",
+        b'{"key":"a","value":"1","expires_ms":%d}',
+        b'{"key":"a","siblings":[{"value":"1"},{"value":"2","expires_ms":%d}]}',
+        b'{"key":"a","type":"counter","total":1,"expires_ms":%d}',
+        b'{"columns":["key","value","expires_ms"],"data":[["a","1",%d]]}',
+    ],
+)
+def test_a_time_before_2001_is_a_mistaken_unit(
+    content: bytes, time: int, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    outcome = kvctl("load", stdin=content % time)
+    assert (outcome.code, simulated.stored_keys()) == (1, [])
+    assert "milliseconds" in outcome.stderr
+
+
+@pytest.mark.parametrize(("format", "expires_ms"), [("auto", LATER_MS), ("json", None)])
+def test_the_copy_of_a_dumped_value_keeps_its_expiry(
+    format: str, expires_ms: int | None, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    simulated.client.put("a", "1", expires_ms=LATER_MS)
+    options = ("--format", format, "--key-template", "copy:{key}", "--value", "value")
+    assert kvctl("load", *options, stdin=kvctl("dump").stdout).code == 0
+    assert expiry_times(simulated) == {"a": LATER_MS, "copy:a": expires_ms}
 
 
 @pytest.mark.parametrize("option", ["--key=key", "--value=value", "--key-template={key}"])

@@ -48,14 +48,16 @@ def test_a_dumped_line_parses_to_the_same_key_and_versions(
 @pytest.mark.parametrize(
     ("values", "expires_ms"), [((b"\xff",), (5,)), ((b"a", None, b"b"), (None, None, 5))]
 )
-def test_an_expiring_record_has_no_field_that_an_older_release_would_store_permanently(
+def test_an_expiring_record_has_the_usual_fields_and_its_older_form_still_loads(
     values: tuple[bytes | None, ...], expires_ms: tuple[int | None, ...]
 ) -> None:
     content = encode_object(stored_object(*values, expires_ms=expires_ms))
     document = record_document(GetResult(b"k", content, cluster_id="c"))
-    assert not document.keys() & {"value", "siblings"}
+    [name] = document.keys() & {"value", "siblings"}
+    older = {f"expiring_{name}" if field == name else field: document[field] for field in document}
     ignored: set[str] = set()
-    assert parse_record(msgspec.json.encode(document), ignored) == ("k", values, expires_ms, ())
+    for form in (document, older):
+        assert parse_record(msgspec.json.encode(form), ignored) == ("k", values, expires_ms, ())
     assert not ignored
 
 

@@ -212,7 +212,7 @@ def test_load_and_dump_preserve_expiry(
     later_ms = 4_000_000_000_123
     records = (
         b'{"key":"a","value":"1","expires_ms":%d}\n{"key":"b","value":"2"}\n'
-        b'{"key":"old","value":"3","expires_ms":1}\n'
+        b'{"key":"old","value":"3","expires_ms":1000000000000}\n'
         b'{"key":"c","siblings":[{"value":"4","expires_ms":%d},{"value":"5","expires_ms":%d}]}\n'
     ) % (later_ms, later_ms - 1_000_000, later_ms)
     command = Command(monkeypatch)
