@@ -524,7 +524,7 @@ class Cluster:
         Args:
             lost: Whether to force-remove the nodes without streaming, because their disks are
                 permanently lost. This issues a Python warning if a node is still running.
-            force: With `lost`, whether to proceed if some data would lose its last replica, if
+            force: With `lost`, whether to proceed if a disk may hold the last copy of some data, if
                 too few nodes remain to reach consensus, or if the removal overrules an earlier
                 one that blocks the remaining nodes.
 

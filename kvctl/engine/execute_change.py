@@ -16,7 +16,7 @@ def execute_change(
 ) -> None:
     """Begin a change, and wait until it is complete. `timeout_s` limits the wait for it to begin.
 
-    Raises `LastCopyError` if the change would discard the last replica of some data, unless it is
+    Raises `LastCopyError` if the change may discard the last copy of some data, unless it is
     forced. Otherwise, warns at `stacklevel` of what a force-removal may cost.
     """
     if change.gives_up:

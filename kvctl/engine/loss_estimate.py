@@ -27,6 +27,16 @@ class DataLossEstimate(NamedTuple):
     """
     details: tuple[str, ...] = ()
     """Further warnings, such as one for each Cassandra keyspace that would lose data."""
+    has_last_copies: bool | None = None
+    """Whether the nodes' disks may hold a version that no remaining node holds or has superseded.
+
+    None if the disks were not compared, in which case any lost token range counts as a last copy.
+    """
+
+    @property
+    def needs_force(self) -> bool:
+        """Whether the removal may discard the last copy of some data."""
+        return self.partitions > 0 if self.has_last_copies is None else self.has_last_copies
 
     def warnings(self) -> Iterator[str]:
         """Yield the warnings to show before the nodes are removed."""
@@ -37,7 +47,9 @@ class DataLossEstimate(NamedTuple):
                 "replicas"
             )
         yield from self.details
-        if self.enough_for_writes:
+        if self.has_last_copies:
+            yield "the disks to be removed may hold writes that no remaining node has"
+        elif self.enough_for_writes:
             yield (
                 "acknowledged writes may be lost: a write needed only "
                 f"{pluralize(self.enough_for_writes, 'replica')}, so it may not have reached "
@@ -45,12 +57,12 @@ class DataLossEstimate(NamedTuple):
             )
 
     def reject_loss(self) -> None:
-        """Raise `LastCopyError` if any token range would lose all of its replicas."""
-        if self.partitions:
+        """Raise `LastCopyError` if the removal may discard the last copy of some data."""
+        if self.needs_force:
             raise LastCopyError(
-                "this change would discard the last replica of some keys",
-                hint="if any of these nodes still has its disk, start that node; otherwise add "
-                "--force (in Python, `force=True`) to accept the data loss",
+                "this change may discard the last copy of some data",
+                hint="if a node still has its disk, start it and remove it without --lost; "
+                "otherwise add --force (in Python, `force=True`) to accept the data loss",
             )
 
     def running_warning(self, option: str) -> str:

@@ -53,12 +53,15 @@ _KVCTL_ENTRIES = frozenset(
 _KVCTL_ENTRY_PREFIXES = (
     ".cluster.json.",
     ".durability-chosen.",
+    ".erasure.json.",
     ".format.",
     ".version.",
     "client-load.jsonl",
     "deferred-",
+    "erasure.json",
     "gateway-errors",
     "gateway-faults",
+    "gateway-state",
     "operator.jsonl",
     UPDATE_LOCK_PREFIX,
 )
@@ -102,6 +105,8 @@ class ClusterDirectory:
         """The cluster's own log of actions, faults, membership changes and crashes."""
         self.history_path = path / "history"
         """The directory for the rest of the cluster's history, such as removed nodes' events."""
+        self.erasure_path = path / "erasure.json"
+        """The record of the latest reset or loss of a last copy, which ends a watch."""
         self.client_load_path = path / "client-load.jsonl"
         """The log of the requests of `kvctl bench` and of the dashboard's background traffic."""
         self.dashboard_warnings = path / "dashboard-warnings"

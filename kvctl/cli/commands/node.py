@@ -194,9 +194,8 @@ def rm(
     """Decommission nodes: stream their data to the remaining nodes, then remove them.
 
     The cluster keeps serving requests. After Ctrl-C, a change that has started continues in the
-    background. If --lost would discard the last replica of any data, kvctl asks for confirmation
-    on a terminal. In a script, and with --plan or --commit, it requires --force. This check assumes
-    that every write used the cluster's write quorum, so a write with a smaller -w can be lost.
+    background. If --lost may discard the last copy of some data, kvctl asks for confirmation on a
+    terminal. In a script, and with --plan or --commit, it requires --force.
 
     Examples:
       kvctl node rm n4              stream its data to other nodes, then remove it
@@ -284,7 +283,7 @@ def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOpti
                 "plan expires if the topology changes"
             )
         return ExitCode.DONE
-    if cost is not None and cost.partitions and not _confirm_data_loss(run, change, cost, options):
+    if cost is not None and cost.needs_force and not _confirm_data_loss(run, change, cost, options):
         return ExitCode.NO
     with interrupt_on_termination():
         _start_change(run, members, build_change, options, cost)
@@ -300,7 +299,7 @@ def _confirm_data_loss(
     was given.
     """
     if options.commit is None and can_confirm(run):
-        return confirm(run, "the cluster will lose the keys in these token ranges")
+        return confirm(run, "the cluster will lose any data that only these nodes have")
     if not change.by_force:
         cost.reject_loss()
     return True

@@ -88,7 +88,8 @@ def watch(
     Repair, expiry and writes with an unknown outcome can change a key without a line. The watch
     exits with code 1 if it may have missed any other write. That happens if it falls so far behind
     that its events are gone, or if a busy node did not know of it: because --after spans a time
-    without a watch, or because the node was unresponsive when the watch started.
+    without a watch, or because the node was unresponsive when the watch started. It also fails if
+    the cluster's data is reset, or if `wipe` or --lost discards the last copy of a key.
 
     --initial leaves no gap before the changes, but may print a key twice. It fails if the scan is
     incomplete. Without it, the command waits for a stopped cluster to start. With --for, all

@@ -69,7 +69,8 @@ class EventCursor:
         """Consume the first unread event. Raises `MissedChangesError` if it follows a gap."""
         event, last = self.unread.popleft(), self.last
         is_next = last and (event.generation, event.seq) == (last.generation, last.seq + 1)
-        if not is_next and event.seq != 1:
+        is_restart = event.seq == 1 and position_of(event) > position_of(last)
+        if not (is_next or is_restart):
             raise _missed_events_error(self._name)
         self.last = event
 

@@ -4,6 +4,8 @@ A position identifies the last event read from each node, as node:generation:seq
 
     n1:3:512,n2:3:498,n3:4:77
 
+A reset restarts those numbers, so the position ends with `@N` after the cluster's Nth erasure.
+
 Invariants:
 
 * Sequence numbers have no gaps, so they reveal the events that rotated away before they were read.
@@ -12,7 +14,8 @@ Invariants:
 * The start and the deadline are positions in the logs, so a node's clock affects neither.
 * After an event is read, every log is read again before that event is yielded, so that it does not
   overtake an older one.
-* The feed fails if its cluster is deleted, even if another one has taken its name.
+* The feed fails if its cluster is deleted, even if another one has taken its name, and if keys
+  are erased (see `kvctl.cluster.lifecycle.erasures`).
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import islice
+from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
 from kvctl.cli.watch.cursor import (
@@ -34,20 +38,32 @@ from kvctl.cli.watch.cursor import (
     position_of,
 )
 from kvctl.cli.watch.order import merge_causally
+from kvctl.cluster.lifecycle.erasures import last_erasure
 from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import MEMBERSHIP_POLL_INTERVAL_S
+from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.events import NodeEvent, PeerReachable, RebuildStarted
 
 _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
+_ERASURES = re.compile(r"@([0-9]{1,19})\Z")
 
 
-def parse_position(text: str) -> dict[str, EventPosition]:
-    """Parse a position into the last event seen per node, or raise `InvalidRequestError`."""
+class FeedPosition(NamedTuple):
+    """A place in a cluster's history."""
+
+    last_seen: dict[str, EventPosition]
+    """The last event seen from each node."""
+    erasures: int
+
+
+def parse_position(text: str) -> FeedPosition:
+    """Parse a position, or raise `InvalidRequestError`."""
+    erasures = _ERASURES.search(text)
     positions = {}
-    for part in text.split(","):
+    for part in _ERASURES.sub("", text).split(","):
         match = _POSITION.fullmatch(part)
         if match is None:
             raise InvalidRequestError(
@@ -55,7 +71,7 @@ def parse_position(text: str) -> dict[str, EventPosition]:
                 hint="use the `position` field printed by `kvctl watch -o jsonl`",
             )
         positions[match[1]] = EventPosition(int(match[2]), int(match[3]))
-    return positions
+    return FeedPosition(positions, int(erasures[1]) if erasures else 0)
 
 
 class ChangeFeed:
@@ -64,18 +80,20 @@ class ChangeFeed:
     def __init__(
         self,
         directory: ClusterDirectory,
-        after: dict[str, EventPosition] | None,
+        after: FeedPosition | None,
         for_s: float | None = None,
         warn: Callable[[str, str], None] = lambda message, hint: None,
     ) -> None:
         """Open the feed at `after`, or at the end of the logs. It ends `for_s` seconds from now.
 
         Nodes that are absent from `after` are treated as new and read from the start. Raises
-        `MissedChangesError` if a node in `after` has left the cluster or lacks the given event.
-        `warn` receives a message and a hint if a node is reset or wiped.
+        `MissedChangesError` if a node in `after` has left the cluster or lacks the given event, or
+        if keys have been erased since. `warn` receives a message and a hint if a node is wiped.
         """
         self._directory = directory
         self._cluster_id = directory.load().cluster_id
+        self._erasures = last_erasure(directory).number if after is None else after.erasures
+        self._reject_erasure()
         self._warn = warn
         self._logs: dict[str, EventCursor] = {}
         self._dropped: set[str] = set()
@@ -101,23 +119,25 @@ class ChangeFeed:
     @property
     def position(self) -> str:
         """The position of the last event yielded, in the format that `--after` accepts."""
-        return ",".join(
+        events = ",".join(
             f"{name}:{log.last.generation}:{log.last.seq}"
             for name, log in sorted(self._logs.items())
             if log.last is not None
         )
+        return f"{events}@{self._erasures}" if self._erasures else events
 
     def poll(self) -> Iterator[NodeEvent]:
         """Yield the next events without waiting. More may be ready, unless `is_idle` is then true.
 
-        Raises `MissedChangesError` if events were deleted before they could be read, and
-        `ClusterNotFoundError` if the cluster was deleted.
+        Raises `MissedChangesError` if keys were erased, or if events were deleted before they could
+        be read. Raises `ClusterNotFoundError` if the cluster was deleted.
         """
         if time.monotonic() >= self._next_refresh_s and not self.is_ending:
             self._refresh_nodes()
         due = {name: len(log.unread) for name, log in self._logs.items()}
         for log in self._logs.values():
             log.read_ahead()
+        self._reject_erasure()
         if self._deadline is not None and self._deadline.has_passed and not self.is_ending:
             self._end_at(self._deadline.last_events())
             self.is_idle = False
@@ -130,7 +150,7 @@ class ChangeFeed:
                 return
             due[event.node] -= 1
             log = self._logs[event.node]
-            self._warn_if_erased(event, log.last)
+            self._warn_if_wiped(event, log.last)
             log.advance()
             if isinstance(event, PeerReachable):
                 self._require_log(event.peer)
@@ -143,10 +163,17 @@ class ChangeFeed:
         for log in self._logs.values():
             log.close()
 
-    def _warn_if_erased(self, event: NodeEvent, previous: NodeEvent | None) -> None:
-        if event.seq == 1 and position_of(event) <= position_of(previous):
-            self._warn(f"{event.node} was reset, so keys may have been erased", RESTART_HINT)
-        elif event.kind == "removed_from_cluster":
+    def _reject_erasure(self) -> None:
+        erasure = last_erasure(self._directory)
+        if erasure.number != self._erasures:
+            self._load_config()  # The record also disappears if the cluster is deleted.
+            raise MissedChangesError(
+                f"{erasure.cause}, which can change keys without an event",
+                hint=RESTART_HINT,
+            )
+
+    def _warn_if_wiped(self, event: NodeEvent, previous: NodeEvent | None) -> None:
+        if event.kind == "removed_from_cluster":
             self._removed.add(event.node)
         elif isinstance(event, RebuildStarted):
             # A new node that reuses a name also reports a wiped disk. A wipe keeps the event log.
@@ -156,12 +183,12 @@ class ChangeFeed:
                 message = f"{event.node} was wiped, which erased any keys that no other node holds"
                 self._warn(message, RESTART_HINT)
 
-    def _seek(self, after: dict[str, EventPosition] | None) -> None:
+    def _seek(self, after: FeedPosition | None) -> None:
         if after is None:
             for log in self._logs.values():
                 log.skip_to_end()
             return
-        for name, position in sorted(after.items()):
+        for name, position in sorted(after.last_seen.items()):
             if name not in self._logs:
                 raise MissedChangesError(
                     f"cannot resume from this position: {name} has left the cluster, "
@@ -170,15 +197,18 @@ class ChangeFeed:
                 )
             self._logs[name].skip_through(position)
 
-    def _refresh_nodes(self) -> None:
-        self._next_refresh_s = time.monotonic() + MEMBERSHIP_POLL_INTERVAL_S
+    def _load_config(self) -> ClusterConfig:
         config = self._directory.load()
         if config.cluster_id != self._cluster_id:
             raise ClusterNotFoundError(
                 f"cluster {self._directory.name!r} was deleted and recreated during the watch",
                 hint=RESTART_HINT,
             )
-        names = config.names
+        return config
+
+    def _refresh_nodes(self) -> None:
+        self._next_refresh_s = time.monotonic() + MEMBERSHIP_POLL_INTERVAL_S
+        names = self._load_config().names
         self._follow(names)
         departed = self._logs.keys() - set(names)
         events = last_events(self._directory, names) if departed else {}

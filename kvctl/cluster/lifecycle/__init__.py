@@ -4,8 +4,9 @@
 * `nodes`: starts, stops, pauses and wipes the built-in engine's nodes.
 * `data_safety`: checks permissions before a start, and warns of lost data.
 * `blocked_nodes`: releases or reports the nodes whose force-removal has begun.
-* `last_copies`: decides whether a wipe may erase the last copy of some data.
-  `hinted_versions` looks for such a copy among the hinted records.
+* `last_copies`: decides whether discarding a disk may erase the last copy of some data.
+  `unique_versions` compares the nodes' records to find such a copy.
+* `erasures`: records a reset or the loss of a last copy, so that watches fail.
 * `salvage`: replaces the store of a node that cannot start.
 * `reset`: returns a cluster to the state of a new one, without replacing its processes.
 * `scheduled_actions`: undoes an action when its `--for` or `--ttl` expires.

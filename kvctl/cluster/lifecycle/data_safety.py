@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from os import geteuid
-from os.path import lexists
+from os.path import exists, lexists
 from pathlib import Path
 
 from kvctl.cluster.state.locked_state import LockedState
@@ -48,14 +48,14 @@ def _is_missing_or_empty(path: Path) -> bool:
     try:
         return not any(path.iterdir())
     except FileNotFoundError:
-        # A dangling symlink may lead to a disk that is not mounted, and that still has the files.
-        return not (_is_dangling_symlink(path) or _is_dangling_symlink(path.parent))
+        return not is_unmounted(path)
     except OSError:
         return False  # The node reports this when it fails to start.
 
 
-def _is_dangling_symlink(path: Path) -> bool:
-    return lexists(path) and not path.exists()
+def is_unmounted(path: Path) -> bool:
+    """Return True if a node's directory is behind a dangling symlink, so its files may exist."""
+    return any(lexists(link) and not exists(link) for link in (path, path.parent))  # noqa: PTH110 - `Path.exists` can raise
 
 
 def save_losing_disk(state: LockedState, name: str) -> None:

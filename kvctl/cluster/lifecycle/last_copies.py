@@ -1,41 +1,45 @@
-"""The check of whether wiping some nodes may erase the last copy of any data.
+"""The check of whether discarding some disks would erase the last copy of any data.
 
-If no write quorum lies among the nodes that are wiped or already lack data (see `WriteQuorums`),
-only a write below the default quorum is at risk, which `hinted_versions` looks for. Otherwise, the
-wipe is safe only if every token range that has records on a wiped node has the same Merkle hash on
-a node that remains. A running node reports its hashes, and those of any other node are computed
-from its files.
+Every command that discards a disk uses it. A disk holds a last copy if it has a version that no
+remaining node holds or has superseded (see `unique_versions`), so a disk that is gone or merely
+behind holds none. No record is read if the Merkle trees of running nodes already prove that.
 
-A stopped node cannot report corruption, so its checksums are verified before it counts as intact.
+The versions on a disk that cannot be opened are unknown. It may hold a last copy if a write quorum
+lies among the nodes that are discarded or already lack data (see `WriteQuorums`). A stopped node
+cannot report corruption, so its checksums are verified before it counts as intact.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Collection, Sequence
-from itertools import groupby
-from operator import attrgetter
 from os.path import lexists
-from pathlib import Path
 
-from kvctl.cluster.lifecycle.hinted_versions import has_unreplicated_hint
+from kvctl.cluster.lifecycle.data_safety import is_unmounted
+from kvctl.cluster.lifecycle.erasures import record_erasure
+from kvctl.cluster.lifecycle.unique_versions import VersionSearch
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import LastCopyError
 from kvctl.paths.selection import is_temporary_home
 from kvctl.text.node_names import summarize_list
-from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
+from kvctl_node.config.node_layout import (
+    DATABASE_FILE,
+    TABLES_DIRECTORY,
+    WATCHES_FOLDER,
+    read_exit_record,
+)
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.config.write_quorums import WriteQuorums
 from kvctl_node.protocol.admin_messages import (
+    CHANGES,
     MERKLE_HASHES,
     PARENTS_MAX,
     HashesRequest,
     split_hashes,
 )
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
-from kvctl_node.replication.replica.merkle_tree import hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
-from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.offline_check import has_all_records
 from kvctl_node.storage.outdated_disks import needs_rebuild
 
@@ -53,32 +57,32 @@ def reject_last_copies(state: LockedState, names: Collection[str]) -> None:
         )
 
 
+def report_loss_to_watches(state: LockedState, names: Collection[str]) -> None:
+    """Make any running watch fail if the disks of these stopped nodes hold a last copy.
+
+    Without a watch, the disks are not compared, so a forced command does not wait for that.
+    """
+    is_watched = any((state.directory.path / WATCHES_FOLDER).glob("*"))
+    if is_watched and has_last_copies(state, names):
+        cause = f"the last copy of some data was discarded with {summarize_list(names)}"
+        record_erasure(state.directory, cause)
+
+
 def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
-    """Return True if these nodes may hold an acknowledged write that no other node has."""
+    """Return True if these nodes may hold a version that no other node holds or has superseded."""
     stores = _Stores(state)
-    erased = [name for name in names if stores.has_data(name)]
+    discarded = [name for name in names if stores.has_data(name)]
     leaving = {*names, *state.removals}  # A force-removed disk is about to be discarded.
     remaining = [
         name for name in state.config.names if name not in leaving and stores.can_open(name)
     ]
-    if not erased:
+    if not discarded or stores.have_same_hashes(discarded, remaining):
         return False
-    if not _would_lose_write_quorum(state, stores, remaining):
-        return has_unreplicated_hint(state, stores.snapshots, erased, remaining)
-    if not remaining or state.config.quorum.n == 1:
-        return True  # No other node can have a copy.
-    if not all(stores.can_open(name) for name in erased):
-        return True  # There is no way to tell what the erased nodes hold.
-    # The nodes that respond go last, so that they are popped first: querying a node is faster than
-    # reading its files.
-    remaining.sort(key=stores.responds)
-    try:
-        unmatched = {hashed for name in erased for hashed in stores.range_hashes(name)}
-        while unmatched and remaining:
-            unmatched -= stores.range_hashes(remaining.pop())
-    except OSError:
-        return True  # Files that cannot be read prove nothing.
-    return bool(unmatched)
+    search = VersionSearch(state, stores.snapshots)
+    if search.finds_unique(discarded, remaining):
+        return True
+    is_known = all(stores.can_open(name) and name not in search.unreadable for name in discarded)
+    return not is_known and _would_lose_write_quorum(state, stores, remaining)
 
 
 def _would_lose_write_quorum(state: LockedState, stores: _Stores, remaining: Sequence[str]) -> bool:
@@ -105,7 +109,9 @@ class _Stores:
         if snapshot := self.snapshots.get(name):
             return snapshot.storage.keys_estimate > 0
         path = self._state.directory.node(name)
-        return lexists(path / DATABASE_FILE) or lexists(path / TABLES_DIRECTORY)
+        return is_unmounted(path) or not (
+            is_missing(path / DATABASE_FILE) and is_missing(path / TABLES_DIRECTORY)
+        )
 
     def can_open(self, name: str) -> bool:
         """Return True if a node responds, or has a database and has not failed."""
@@ -126,40 +132,37 @@ class _Stores:
     def responds(self, name: str) -> bool:
         return name in self.snapshots
 
-    def range_hashes(self, name: str) -> RangeHashes:
-        """Return a node's hashes. Raises `OSError`.
+    def have_same_hashes(self, discarded: Sequence[str], remaining: Sequence[str]) -> bool:
+        """Return True if each range of `discarded` has the same Merkle hash on a remaining node.
 
-        The Merkle tree does not cover a fallback node's hints or the ranges with corrupt records,
-        so the files of a node that has either are read even if it responds.
+        A tree covers neither corrupt records nor those that a node holds for other nodes.
         """
-        snapshot = self.snapshots.get(name)
-        if snapshot and not snapshot.hints and not snapshot.storage.corrupt_sstables:
-            hashes = self._query_hashes(name)
-            if hashes is not None:
-                return hashes
-        return _read_hashes(self._state.directory.node(name))
+        sound = [name for name, node in self.snapshots.items() if not node.storage.corrupt_sstables]
+        if not all(name in sound and not self.snapshots[name].hints for name in discarded):
+            return False
+        unmatched: RangeHashes = set()
+        with AdminClient(self._state.directory, self._state.config) as nodes:
+            changes = nodes.broadcast(CHANGES, discarded)
+            for name in discarded:
+                hashes = self._query_hashes(nodes, name)
+                if hashes is None or name not in changes or not changes[name].clean:
+                    return False
+                unmatched |= hashes
+            for name in remaining:
+                if unmatched and name in sound:
+                    unmatched -= self._query_hashes(nodes, name) or set()
+        return not unmatched
 
-    def _query_hashes(self, name: str) -> RangeHashes | None:
+    def _query_hashes(self, nodes: AdminClient, name: str) -> RangeHashes | None:
         """Return the hashes in a node's Merkle tree, or None if the tree is not available."""
-        config = self._state.config
-        groups = range(math.ceil(config.partitions / GROUP_PARTITIONS))
+        groups = range(math.ceil(self._state.config.partitions / GROUP_PARTITIONS))
         hashes: RangeHashes = set()
-        with AdminClient(self._state.directory, config) as nodes:
-            for first in groups[::PARENTS_MAX]:
-                parents = tuple(groups[first : first + PARENTS_MAX])
-                request = HashesRequest(peer=name, level=MerkleLevel.PARTITION, parents=parents)
-                response = nodes.query({name: request}, MERKLE_HASHES, may_refuse=True).get(name)
-                if response is None or not response.ready:
-                    return None
-                hashes.update(split_hashes(response).items())
+        for first in groups[::PARENTS_MAX]:
+            parents = tuple(groups[first : first + PARENTS_MAX])
+            request = HashesRequest(peer=name, level=MerkleLevel.PARTITION, parents=parents)
+            response = nodes.query({name: request}, MERKLE_HASHES, may_refuse=True).get(name)
+            if response is None or not response.ready:
+                return None
+            hashes.update(split_hashes(response).items())
         # The hash of a range without records is zero.
         return {(partition, hashed) for partition, hashed in hashes if int(hashed, 16) != 0}
-
-
-def _read_hashes(directory: Path) -> RangeHashes:
-    """Compute the hashes of the readable records in a node's directory. Raises `OSError`."""
-    with DamagedStore(directory) as store:
-        return {  # A range's hash is the XOR of its leaves, so it can be hashed as one leaf.
-            (partition, hash_leaf((entry.key, entry.record.digest) for entry in entries).hex())
-            for partition, entries in groupby(store.records(), attrgetter("partition"))
-        }

@@ -32,6 +32,7 @@ from kvctl.cluster.lifecycle.data_safety import (
     save_losing_disk,
     warn_of_recovery,
 )
+from kvctl.cluster.lifecycle.last_copies import report_loss_to_watches
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
 from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.cluster.processes.orphans import stop_displaced
@@ -248,6 +249,7 @@ def wipe_nodes(
     ]
     if to_restart:
         stop_nodes(state, to_restart, desired_state=RUNNING)
+    report_loss_to_watches(state, names)
     save_overruled_disks(state, names)
     at_ms = time.time_ns() // 1_000_000
     for name in names:

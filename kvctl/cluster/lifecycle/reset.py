@@ -27,6 +27,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
+from kvctl.cluster.lifecycle.erasures import record_erasure
 from kvctl.cluster.lifecycle.nodes import record_identity, resume_nodes
 from kvctl.cluster.state.autoscale import STATE_FILE
 from kvctl.cluster.state.locked_state import LockedState
@@ -64,6 +65,7 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
     _stop_membership_changes(state)
     with GatewayFaults(state.directory).discarding_requests():
         _release_directories(state)
+        record_erasure(state.directory, "the cluster's data was reset")
         for name in state.config.names:
             _empty_directory(state, name)
         _erase_folder(LostFound(state.directory.path).path)

@@ -73,6 +73,10 @@ class Deployment(ABC):
     def reject_other_releases(self) -> None:  # noqa: B027 - only processes can differ in release
         """Raise `ClusterUnreachableError` if a node runs another kvctl release."""
 
+    def has_last_copies(self, names: Sequence[str]) -> bool | None:
+        """Return whether these nodes may hold the last copy of some data, or None if unchecked."""
+        return None
+
     def record_history(self, step: Step) -> None:  # noqa: B027 - a simulation keeps no history
         """Add the events of a step to the cluster's own log."""
 

@@ -18,6 +18,7 @@ import msgspec
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.history.recorder import History, Step, now_ms
 from kvctl.cluster.lifecycle.data_safety import save_losing_disk
+from kvctl.cluster.lifecycle.last_copies import has_last_copies, report_loss_to_watches
 from kvctl.cluster.lifecycle.nodes import (
     record_identity,
     save_overruled_disks,
@@ -40,6 +41,7 @@ from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths import REMOVED_FOLDER, ClusterDirectory, make_private_directory
 from kvctl.paths.lock import command_line
+from kvctl.paths.selection import is_temporary_home
 from kvctl.processes.discovery import ProcessState, process_state, terminate_processes
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports
@@ -89,6 +91,11 @@ class LocalDeployment(Deployment):
 
     def reject_other_releases(self) -> None:
         LockedState(self._directory, self.config).reject_other_releases()
+
+    def has_last_copies(self, names: Sequence[str]) -> bool | None:
+        if is_temporary_home(self._directory.home):  # A test or a demo may lose data on purpose.
+            return None
+        return has_last_copies(LockedState(self._directory, self.config), names)
 
     def record_history(self, step: Step) -> None:
         History(self._directory, self._caller.warn).record(step)
@@ -228,6 +235,8 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     events are kept, and so is its encryption key, because clients associate it with the name.
     """
     stop_nodes(state, (name,))
+    if not is_empty:
+        report_loss_to_watches(state, (name,))
     Network(state.directory, state.caller).end_faults_of(name)
     record_identity(state, name)  # The events of a later namesake must follow this node's.
     state.keep_events(name)

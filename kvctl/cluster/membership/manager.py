@@ -129,7 +129,9 @@ class Members:
         with self._cluster.admin() as nodes:
             cost = estimate_data_loss(nodes, wanted.leaving, self.config)
             overruling = find_overruling(self._cluster, nodes, wanted)
-        return cost._replace(details=(*cost.details, overruling.warning)) if overruling else cost
+        if overruling:  # It always needs force, and keeps the other side's disks for recovery.
+            return cost._replace(details=(*cost.details, overruling.warning))
+        return cost._replace(has_last_copies=self._cluster.has_last_copies(wanted.leaving))
 
     def begin(
         self, wanted: MembershipChange, *, version: str | None = None, timeout_s: float = 30.0
@@ -195,7 +197,7 @@ class Members:
         """Begin a change, and wait until it is complete.
 
         `timeout_s` limits only the wait for the change to begin. Raises `ContradictionError` if
-        some data would lose its last replica, unless the change is forced.
+        the last copy of some data may be discarded, unless the change is forced.
         """
         execute_change(self, wanted, timeout_s=timeout_s, stacklevel=3)
 

@@ -71,8 +71,6 @@ class DamagedStore:
 
     def __init__(self, directory: Path) -> None:
         self.metadata: dict[str, bytes] = {}
-        self.may_have_hints = True
-        """False if the hint queues are known to be empty."""
         self._directory = directory
         self._resources = ExitStack()
         self._format = read_format_version(directory)
@@ -122,8 +120,6 @@ class DamagedStore:
             for name, value, checksum in database.execute(_SELECT_METADATA):
                 if isinstance(name, str) and metadata_checksum(name, value) == checksum:
                     self.metadata[name] = value
-        with suppress(*_ERRORS):
-            self.may_have_hints = bool(database.execute("SELECT 1 FROM hints LIMIT 1").fetchone())
         tables = list(_read_rows(database, "* FROM manifest", decode_entry))
         self._segments = {table.file_name: table.last_segment for table in tables}
         flushed = max((table.last_sequence for table in tables), default=0)

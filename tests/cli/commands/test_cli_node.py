@@ -131,7 +131,7 @@ def test_non_interactive_data_loss_requires_force_and_warns(
 def test_data_loss_in_python_requires_force(begun: list[str | None]) -> None:
     cluster = Cluster(name="shop")
     for change in (cluster.remove_node, cluster.replace_node):
-        with pytest.raises(ContradictionError, match="last replica"):
+        with pytest.raises(ContradictionError, match="last copy"):
             change("n1", lost=True)
     assert begun == []
     with pytest.warns(UserWarning, match="4 of 16 token ranges"):

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from kvctl.cli.watch import cursor
 from kvctl.cli.watch.feed import RESTART_HINT, ChangeFeed, parse_position
+from kvctl.cluster.lifecycle.erasures import record_erasure
 from kvctl.engine.event_parsing import read_event
 from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
@@ -220,14 +221,38 @@ def test_events_that_are_deleted_after_the_deadline_are_a_gap(cluster: EventLogC
         drain(feed)
 
 
-def test_a_reset_causes_a_warning_but_a_restart_does_not(cluster: EventLogCluster) -> None:
-    warn = Mock()
-    with closing(ChangeFeed(cluster.directory, None, warn=warn)) as feed:
-        cluster.append_events("n1", 1, generation=2)
-        assert (drain(feed), warn.call_count) == (["n1:1"], 0)
-        cluster.log("n1").unlink()
-        cluster.append_events("n1", 1)
-        assert (drain(feed), warn.call_count) == (["n1:1"], 1)
+def test_a_log_that_starts_over_ends_the_feed_but_a_restart_does_not(
+    cluster: EventLogCluster,
+) -> None:
+    feed = cluster.open_feed()
+    cluster.append_events("n1", 1, generation=2)
+    assert drain(feed) == ["n1:1"]
+    cluster.log("n1").unlink()
+    cluster.append_events("n1", 1)
+    with pytest.raises(MissedChangesError):
+        drain(feed)
+
+
+def test_a_position_is_valid_only_until_the_next_erasure(cluster: EventLogCluster) -> None:
+    for _ in range(2):
+        position = cluster.open_feed().position
+        feed = cluster.open_feed(position)
+        record_erasure(cluster.directory, "everything went")
+        with pytest.raises(MissedChangesError, match="everything went"):
+            drain(feed)
+        with pytest.raises(MissedChangesError, match="everything went"):
+            cluster.open_feed(position)
+
+
+def test_a_cluster_that_is_deleted_after_a_reset_is_reported_as_deleted(
+    cluster: EventLogCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.cli.watch.feed.MEMBERSHIP_POLL_INTERVAL_S", 3600.0)
+    record_erasure(cluster.directory, "a reset")
+    feed = cluster.open_feed()
+    shutil.rmtree(cluster.directory.path)
+    with pytest.raises(ClusterNotFoundError):
+        drain(feed)
 
 
 @pytest.mark.parametrize("is_lagging", [False, True])

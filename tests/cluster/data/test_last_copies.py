@@ -1,12 +1,17 @@
-"""Tests for the guard that keeps `wipe` from erasing the last copy of some data."""
+"""Tests for the guard that keeps `wipe` and `--lost` from discarding the last copy of some data."""
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable
 
 import pytest
 
 import kvctl
+from kvctl.cluster.lifecycle import unique_versions
+from kvctl.cluster.membership.manager import Members
+from kvctl.engine.caller import Caller
+from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ExitCode
 from kvctl.paths.selection import mark_as_temporary
 from tests.cli.cli_run import Command
@@ -126,3 +131,50 @@ def test_a_hinted_version_needs_force_only_while_no_other_node_has_it(
             assert not needs_force("kill n1" if holder == "dead" else "pause n1")
         assert not needs_force("start n2 n3 --no-wait")
         assert needs_force("wipe n1 --no-wait")
+
+
+@pytest.mark.ci
+def test_a_force_removal_needs_force_only_while_its_disks_hold_a_last_copy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    run = Command(monkeypatch)
+    with kvctl.Cluster(nodes=5) as cluster:
+        needs_force = commands(cluster, monkeypatch)
+        assert not needs_force("kill n3 n4 n5", "put k v", "kill n1 n2", "start n3 n4 n5")
+        for options in ((), ("--plan",)):
+            refused = run("node", "rm", "n1", "n2", "--lost", *options)
+            assert (refused.code, "last copy" in refused.stderr) == (ExitCode.USAGE, True)
+        with pytest.raises(kvctl.LastCopyError):
+            cluster.remove_node("n1", "n2", lost=True)
+        assert len(cluster.nodes) == 5
+
+        def cost(*names: str) -> bool:
+            change = MembershipChange(leaving=names, gives_up=True)
+            return Members(cluster.directory, Caller()).cost(change).needs_force
+
+        assert not cost("n1"), "the disk of n2 remains"
+        shutil.rmtree(cluster.directory.node("n2"))
+        assert cost("n1") and not cost("n2")
+        disk = cluster.directory.node("n1")
+        disk.rename(disk.with_name("elsewhere"))
+        disk.symlink_to("unmounted")
+        assert cost("n1", "n2"), "an unmounted disk may still hold the write"
+        disk.unlink()
+        assert not needs_force("node rm n1 n2 --lost")
+
+
+def test_disks_that_are_merely_behind_need_no_force(monkeypatch: pytest.MonkeyPatch) -> None:
+    with kvctl.Cluster(nodes=3, r=1, w=1) as cluster:
+        needs_force = commands(cluster, monkeypatch)
+        assert not needs_force("put old 1 -w all", "put gone 1 -w all", "kill n1 n2")
+        assert not needs_force("put old 2", "put new 1", "del gone")
+        assert not needs_force("wipe n1 n2 --no-wait")
+
+
+@pytest.mark.ci
+def test_a_write_in_flight_is_not_a_last_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unique_versions, "IN_FLIGHT_WAIT_S", 60.0)
+    with kvctl.Cluster(nodes=2) as cluster:
+        needs_force = commands(cluster, monkeypatch)
+        assert not needs_force("link n1>n2 --delay 500ms", "put k v -w 1 --via n1")
+        assert not needs_force("wipe n1 --no-wait")

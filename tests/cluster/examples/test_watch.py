@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -126,6 +127,41 @@ def test_a_wipe_causes_a_warning(cluster: Cluster, monkeypatch: pytest.MonkeyPat
     cluster.wait("ready")
     warnings = Command(monkeypatch)("watch", "--after", start, "--for", "1ms").stderr
     assert "n1 was wiped" in warnings and "n2 was wiped" in warnings
+
+
+def remove_the_only_holder(cluster: Cluster) -> None:
+    cluster.kill("n2")
+    with cluster.client() as client:
+        client.put("k", "new", w=1)
+    cluster.kill("n1")
+    cluster.start("n2")
+    cluster.remove_node("n1", lost=True, force=True)
+
+
+@pytest.mark.parametrize(
+    ("action", "error"),
+    [
+        pytest.param(Cluster.reset, "was reset", id="reset"),
+        pytest.param(lambda cluster: cluster.wipe("n1"), "", id="wipe one", marks=pytest.mark.ci),
+        pytest.param(lambda cluster: cluster.wipe("n1,n2"), "last copy", id="wipe all"),
+        pytest.param(remove_the_only_holder, "last copy", id="remove", marks=pytest.mark.ci),
+    ],
+)
+def test_a_running_watch_fails_only_if_keys_are_erased(
+    action: Callable[[Cluster], object], error: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Cluster(config=CONFIG) as cluster, cluster.client() as client:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        put = partial(client.put, "k", "v")
+        steps = iter([put, partial(action, cluster), put])
+
+        def step_when_idle(seconds: float) -> None:
+            if seconds:
+                next(steps, lambda: None)()
+
+        monkeypatch.setattr("kvctl.cli.commands.watch.sleep_while_stdout_open", step_when_idle)
+        result = Command(monkeypatch)("watch", "--limit", "2", "--keys-only")
+    assert (result.code, error in result.stderr) == (1 if error else 0, True)
 
 
 @pytest.mark.usefixtures("cluster")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from os.path import lexists
 
 from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import LastCopyError
@@ -19,7 +20,11 @@ from kvctl_node.errors import InvalidRequestError
 
 
 def estimate_loss(cluster: LocalCluster, names: Collection[str]) -> DataLossEstimate:
-    """Estimate the effect of discarding the nodes' data without streaming it."""
+    """Estimate the effect of discarding the nodes' data without streaming it.
+
+    kvctl cannot compare the rows on Cassandra's disks. As on any other disk that it cannot read, it
+    assumes a last copy if the nodes form a write quorum.
+    """
     gone = frozenset(names)
 
     def lost_ranges(*settings: Replication) -> set[int]:
@@ -32,6 +37,7 @@ def estimate_loss(cluster: LocalCluster, names: Collection[str]) -> DataLossEsti
 
     lost: set[int] = set()
     details, quorums = [], []
+    in_lost_quorum: set[str] = set()
     for name, replication, unrepaired in user_keyspaces(cluster):
         if lost_ranges(replication):
             details.append(f"keyspace {name!r} has no other replica of some token ranges")
@@ -45,6 +51,10 @@ def estimate_loss(cluster: LocalCluster, names: Collection[str]) -> DataLossEsti
         quorum = majority(len(placement[0]))
         if len(gone.intersection(frozenset().union(*placement))) >= quorum:
             quorums.append(quorum)
+        in_lost_quorum.update(*(gone & nodes for nodes in placement if len(gone & nodes) >= quorum))
+    may_hold_writes = not is_temporary_home(cluster.directory.home) and any(
+        lexists(cluster.directory.node(name) / "commitlog") for name in in_lost_quorum
+    )
     return DataLossEstimate(
         running=tuple(name for name in node_processes(cluster.directory) if name in gone),
         partitions=len(lost),
@@ -52,6 +62,7 @@ def estimate_loss(cluster: LocalCluster, names: Collection[str]) -> DataLossEsti
         keys=None if lost else 0,
         enough_for_writes=min(quorums, default=0),
         details=tuple(details),
+        has_last_copies=may_hold_writes or None,
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections import Counter
 from datetime import UTC, datetime
 from unittest.mock import Mock
@@ -306,7 +307,7 @@ def test_python_has_the_same_guards(create, monkeypatch):
         cluster.wipe("n2")
     assert servers.has_data("n2")
     monkeypatch.setattr(membership.CassandraMembers, "follow", Mock(return_value=()))
-    with pytest.raises(kvctl.ContradictionError, match="last replica"):
+    with pytest.raises(kvctl.ContradictionError, match="last copy"):
         cluster.remove_node("n2", lost=True)
     with pytest.warns(UserWarning) as caught:
         cluster.remove_node("n2", lost=True, force=True)
@@ -335,3 +336,15 @@ def test_down_keeps_the_data_and_up_does_not_replace_a_missing_configuration(cre
     assert "cluster.json" in servers.run("up", "--engine", "cassandra").stderr
     assert servers.directory.load_state() == state
     assert all(map(servers.has_data, servers.names))
+
+
+def test_force_removing_a_write_quorum_needs_force_unless_its_disks_are_gone(create):
+    servers = create(nodes=5)
+    plan = ("node", "rm", "n1", "n2", "--lost", "--plan")
+    servers.is_up = False
+    assert servers.run("node", "rm", "n1", "--lost", "--plan").code == ExitCode.DONE
+    assert "last copy" in servers.run(*plan).stderr
+    shutil.rmtree(servers.directory.node("n1") / "commitlog")
+    assert servers.run(*plan).code == ExitCode.USAGE
+    shutil.rmtree(servers.directory.node("n2") / "commitlog")
+    assert servers.run(*plan).code == ExitCode.DONE
