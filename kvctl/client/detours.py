@@ -8,6 +8,8 @@ write therefore follows any unanswered write of the same key. That holds in both
 stays with a slow node, and it stays with the substitute after the slow node has recovered. Of
 several unanswered writes, the newest decides, because the older ones move one by one as they time
 out, and the key would move with each.
+
+A write that was redirected to reach more primaries (`primary_search`) pins its key in the same way.
 """
 
 from __future__ import annotations
@@ -49,9 +51,24 @@ class Detours:
         """If `pending` is a write, make later writes of its key follow it until it is done."""
         if self._must_pin(pending):
             self._pinned.setdefault(pending.key, {})[pending] = None
+            self.is_active = True
 
     def _must_pin(self, pending: Pending) -> bool:
-        return pending.writes and (bool(self._slow_nodes) or pending.key in self._pinned)
+        return pending.writes and (
+            bool(self._slow_nodes or pending.route) or pending.key in self._pinned
+        )
+
+    def is_slow(self, node: str) -> bool:
+        """Return whether new requests avoid this node."""
+        return node in self._slow_nodes
+
+    def rerouted_to(self, pending: Pending) -> str | None:
+        """Return the node that has another redirected write of the key, if `pending` is a write."""
+        if pending.writes:
+            for other in reversed(self._pinned.get(pending.key, {})):
+                if other.route and other.node and not other.done:
+                    return other.node
+        return None
 
     def preferred(self, pending: Pending, replicas: Sequence[Connection]) -> tuple[Connection, ...]:
         """Return the `replicas` that the request should use, best first. At least one remains."""

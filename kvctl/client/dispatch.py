@@ -121,7 +121,7 @@ class Dispatcher:
         pending.node = connection.name
         if connection.name in pending.redirected_by:  # No better node is left.
             pending.forbid_redirects()
-        if self.router.detours.is_active:
+        if self.router.detours.is_active or pending.route:
             self.router.detours.pin(pending)
         if pending.quorum_before:
             pending.restore_quorum()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
@@ -20,6 +21,9 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.codec import MalformedFrameError
 
+if TYPE_CHECKING:
+    from kvctl.client.primary_search import PrimarySearch
+
 REJECTIONS_MAX = 5
 """A request fails after this many different nodes have rejected it."""
 
@@ -34,6 +38,8 @@ def _may_try_another_node(pending: Pending) -> bool:
 
 class ReplyHandler(Dispatcher):
     """The part of `RequestLoop` that reads from the connections."""
+
+    _search: PrimarySearch | None = None
 
     def _read(self, ready: Iterable[int], now: float) -> None:
         """Handle the replies on the ready descriptors, and then the broken connections."""
@@ -119,7 +125,7 @@ class ReplyHandler(Dispatcher):
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
             return  # This responds to an earlier attempt.
         if failed.redirect:
-            self._on_redirect(pending, now)
+            self._on_redirect(pending, failed, now)
             return
         if failed.n and pending.quorum_name is not None:  # N has shrunk since the last refresh.
             connection = self.router.current_connection(pending)
@@ -162,9 +168,23 @@ class ReplyHandler(Dispatcher):
                 return
         self._give_up(pending, rejection_error(pending, failed), now)
 
-    def _on_redirect(self, pending: Pending, now: float) -> None:
-        """Send a request that a slow node did not execute to the next best node."""
-        if pending.may_redirect:  # Otherwise, this responds to an earlier attempt.
+    def _search_for_primaries(self, pending: Pending, redirect: Failed, now: float) -> None:
+        if self._search is None:
+            from kvctl.client.primary_search import PrimarySearch  # noqa: PLC0415 - keeps `kvctl get` fast
+
+            self._search = PrimarySearch(self, self._assign)
+        self._search.begin(pending, redirect, now)
+
+    def _on_redirect(self, pending: Pending, redirect: Failed, now: float) -> None:
+        """Find a better node for a request that its node did not execute.
+
+        A redirect that the request no longer allows responds to an earlier attempt.
+        """
+        if redirect.primary_quorums:
+            if pending.needs_primaries:
+                self._dequeue(pending)
+                self._search_for_primaries(pending, redirect, now)
+        elif pending.may_redirect:
             assert pending.node is not None
             self._dequeue(pending)
             pending.redirected_by = (*pending.redirected_by, pending.node)

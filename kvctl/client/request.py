@@ -160,6 +160,10 @@ class Pending(msgspec.Struct, eq=False):
     """Whether this write found no available node while an eligible one was stopping."""
     redirected_by: tuple[str, ...] = ()
     """Slow nodes that sent this request elsewhere."""
+    primary_redirects: tuple[tuple[str, str], ...] = ()
+    """The nodes that sent this request elsewhere for lack of primaries, each with its message."""
+    route: tuple[str, ...] = ()
+    """The nodes to try first after such a redirect, in order (see `primary_search`)."""
     failover_dc: str | None = None
     """The remote data center that provided this request's local quorum, if any."""
 
@@ -205,6 +209,15 @@ class Pending(msgspec.Struct, eq=False):
     def forbid_redirects(self) -> None:
         """Make any node execute this request from now on, however slow the node is."""
         self.request = msgspec.structs.replace(self.request, may_redirect=False)
+
+    @property
+    def needs_primaries(self) -> bool:
+        """Whether a node that reaches too few primaries sends this request elsewhere."""
+        return isinstance(self.request, ClientPut | ClientGet) and self.request.needs_primaries
+
+    def accept_fallbacks(self) -> None:
+        """Let fallback nodes complete this request's quorum from now on."""
+        self.request = msgspec.structs.replace(self.request, needs_primaries=False)
 
     def lower_quorum(self, n: int) -> bool:
         """Recompute a named quorum for replication factor `n`. Return False if it already fits."""
@@ -464,6 +477,9 @@ class PendingGet(Pending):
         )
         if self.missing_primaries is not None:
             result.possibly_stale, result.missing_primaries = True, self.missing_primaries
+            result._is_last_resort = True
+        elif reply.missing_primaries:
+            result.possibly_stale, result.missing_primaries = True, reply.missing_primaries
         return result
 
 

@@ -279,6 +279,7 @@ class RequestBuilder:
             mode=options.mode,
             may_forward=options.kind != _OVERWRITE and not is_linearizable,
             may_redirect=options.via is None,
+            needs_primaries=options.via is None,
         )
         deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = pending_class(
@@ -395,6 +396,7 @@ class RequestBuilder:
         request = ClientGet(
             request_id, key, deadline_ms, quorum, options.mode, options.repair, options.explain,
             options.lists, 0, 0, bytes_max, may_redirect=options.via is None,
+            needs_primaries=options.via is None,
         )  # fmt: skip
         deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = PendingGet(
@@ -575,9 +577,11 @@ def _add_expiry(pending: PendingPut, expiry: Expiry, started_ms: int) -> None:
     expires_ms = expiry.ms
     if expiry.is_relative:
         pending.ttl_ms, expires_ms = expiry.ms, started_ms + expiry.ms
-    *leading, may_redirect = msgspec.structs.astuple(pending.request)
+    *leading, may_redirect, needs_primaries = msgspec.structs.astuple(pending.request)
     fields: tuple[Any, ...] = (*leading, expires_ms)
-    pending.request = ClientExpiringPut(*fields, may_redirect=may_redirect)
+    pending.request = ClientExpiringPut(
+        *fields, may_redirect=may_redirect, needs_primaries=needs_primaries
+    )
 
 
 def _add_condition(pending: PendingPut, condition: _Condition) -> None:

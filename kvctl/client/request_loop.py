@@ -254,6 +254,8 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             self._admit_reads(now)
         if self._completed:
             self._run_callbacks()
+        if self._search is not None and self._search.waiting:  # Callbacks record the reports.
+            self._search.advance(now, self._detector.running_since)
         if self.stale_reader.active:  # They wait for the topology, which a callback applies.
             self.stale_reader.advance(now)
             self._run_callbacks()

@@ -236,6 +236,7 @@ class GetResult:
     """Whether the read had no quorum, and fell back on `allow_stale`. The value may have been
     overwritten or deleted.
     """
+    _is_last_resort: bool = False
     missing_primaries: tuple[str, ...] = ()
     """The primary replicas that did not respond to a `possibly_stale` read."""
 

@@ -1,6 +1,7 @@
 """Coordinator selection. Any node can coordinate a request, but a replica of the key is faster.
 
-Within a data center, a poor choice costs latency, never correctness. A short-lived client has no
+Within a data center, a poor choice costs only latency, because a node that reaches too few of the
+key's primary replicas redirects the request (`primary_search`). A short-lived client has no
 topology and picks a random member. A long-lived client routes a write to the key's first healthy
 replica, and a read to the least busy one. Consecutive reads are batched into one frame where
 possible, because per-frame overhead dominates the cost of a read.
@@ -209,7 +210,9 @@ class Router:
             if rank is None or rank > rank_max:
                 continue
             adjusted_rank: float = rank
-            if pending.is_linearizable:
+            if rank == _HEALTHY and connection.name in pending.route:
+                adjusted_rank = pending.route.index(connection.name) - len(pending.route)
+            elif pending.is_linearizable:
                 adjusted_rank = max(rank, TO_CONNECT)
             elif self.is_remote(connection.name):
                 adjusted_rank = _REMOTE + rank / 10

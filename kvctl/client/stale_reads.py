@@ -42,8 +42,13 @@ REMAINING_WAIT_S = 0.25
 _NO_VALUE = "; a stale read found no value on a reachable primary replica"
 
 
+def is_last_resort(result: GetResult) -> bool:
+    """Return whether a result is from a stale read, and not from a quorum with fallback nodes."""
+    return result._is_last_resort
+
+
 def describe_staleness(result: GetResult) -> str:
-    """Return why a `possibly_stale` result has no read quorum."""
+    """Return why a `possibly_stale` result has no quorum of primary replicas."""
     if not result.missing_primaries:
         return "its primary replicas responded, but not to each other"
     noun = "replica" if len(result.missing_primaries) == 1 else "replicas"

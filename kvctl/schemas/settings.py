@@ -57,8 +57,11 @@ class GuaranteeDocument(Document):
 
     name: str
     holds: bool
+    """Whether the guarantee holds unconditionally."""
     text: str
     """Explanation of the guarantee under this configuration."""
+    condition: str = ""
+    """The condition under which it holds otherwise, or "" if there is none."""
 
 
 class LevelDocument(Document):

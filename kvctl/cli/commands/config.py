@@ -448,14 +448,15 @@ def explain(
         run.out.wrapped_line(describe_overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
         if config.allow_stale:
             run.out.wrapped_line(f"{describe_allow_stale(config)}.")
-        run.out.line("Guarantees (+ provided, - not provided):")
+        run.out.line("Guarantees (+ provided, ~ conditional, - not provided):")
     for guarantee in explanation.guarantees:
+        word, mark = ("yes", "+") if guarantee.holds else ("no", "-")
+        if guarantee.condition:
+            word, mark = "conditional", "~"
         if is_plain:
-            run.out.line(
-                f"{guarantee.name}\t{'yes' if guarantee.holds else 'no'}\t{guarantee.text}"
-            )
+            run.out.line(f"{guarantee.name}\t{word}\t{guarantee.text}")
         else:
-            run.out.wrapped_line(f"  {'+' if guarantee.holds else '-'} {guarantee.text}")
+            run.out.wrapped_line(f"  {mark} {guarantee.text}")
     for level in levels:
         run.out.line(f"--level {level.level}{' (the default)' if level.is_default else ''}")
         for text in (level.waits_for, level.sees, level.dark):

@@ -205,7 +205,8 @@ def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool, newline:
         from kvctl.client.stale_reads import describe_staleness  # noqa: PLC0415 - help needs no client
 
         key = abbreviate_key(result.key)
-        run.out.warn(f"the value of '{key}' may be stale: {describe_staleness(result)}")
+        subject = "the value of" if result.found else "the result for"
+        run.out.warn(f"{subject} '{key}' may be stale: {describe_staleness(result)}")
     if not result.found:
         hint = hint_for_pattern(result.text) or equivalent_hint("get", result.text)
         # Skip the hint for scripts, which often just probe for a key.

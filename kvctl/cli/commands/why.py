@@ -20,7 +20,7 @@ from kvctl.client.arguments import check_key
 from kvctl.client.client import stale_reads_default
 from kvctl.client.observing import observe_key
 from kvctl.client.results import GetResult, stored_object
-from kvctl.client.stale_reads import describe_staleness
+from kvctl.client.stale_reads import describe_staleness, is_last_resort
 from kvctl.cluster.config.quorum_overlap import reads_fall_back
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import KeyCopies, display_dot
@@ -189,7 +189,7 @@ def _describe_last_resort(run: Invocation, key: bytes) -> Iterator[str]:
     except (ClusterUnreachableError, UnavailableError) as error:
         yield f"A get fails although allow_stale is on: {error.message}"
         return
-    if result.possibly_stale:
+    if is_last_resort(result):
         yield from _describe_stale_read(run, result)
 
 

@@ -108,6 +108,11 @@ class RequestTrace:
         attempts = [attempt for answer in answers for attempt in answer.attempts]
         return sorted(attempts, key=lambda attempt: attempt.began_s)
 
+    def redirects(self) -> list[str]:
+        """Return the reasons for which nodes sent the request to one with more primary replicas."""
+        sent = self._last_request()
+        return [] if sent is None else [reason for _, reason in sent.primary_redirects]
+
     def _last_request(self) -> PendingPut | PendingGet | None:
         sent = [
             request

@@ -12,6 +12,7 @@ import msgspec
 from kvctl.cli.request_explanation.evidence import Evidence, Operation
 from kvctl.cli.request_explanation.storage_paths import read_paths, write_explanation
 from kvctl.cli.request_explanation.text import explain_request
+from kvctl.client.stale_reads import is_last_resort
 from kvctl.terminal.display import terminal_width
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
@@ -28,7 +29,7 @@ def explain_read(run: Invocation, traced: RequestTrace, read: Callable[[], GetRe
     """Call `read`, and explain what the replicas did, even if it misses its quorum."""
     with _explain_failure(run, traced, "read"):
         result = read()
-    if result.possibly_stale and not run.out.is_json:
+    if is_last_resort(result) and not run.out.is_json:
         # The trace is that of the request that missed its quorum.
         _print(run, _gather(traced, "read", UnavailableError("read quorum not met")))
         responded = join_with_and(sort_names(result.replied))
@@ -79,7 +80,7 @@ def _gather(
     traced: RequestTrace, operation: Operation, outcome: GetResult | PutResult | StoreError
 ) -> Evidence:
     spans = traced.spans(wait=True)  # This also waits for the late replies.
-    return Evidence(operation, outcome, spans, traced.attempts())
+    return Evidence(operation, outcome, spans, traced.attempts(), traced.redirects())
 
 
 def _print(run: Invocation, evidence: Evidence) -> None:

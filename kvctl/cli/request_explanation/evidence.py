@@ -21,6 +21,8 @@ class Evidence(NamedTuple):
     spans: Sequence[Span]
     attempts: Sequence[RequestFacts]
     """The attempts that their coordinators reported, in the order in which they began."""
+    redirects: Sequence[str] = ()
+    """The reason that each node gave for sending the client to another one."""
 
     @property
     def facts(self) -> RequestFacts | None:

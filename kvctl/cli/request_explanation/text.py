@@ -33,6 +33,8 @@ _UNITS = {
 
 def explain_request(evidence: Evidence, width: int = 0) -> Iterator[str]:
     """Yield the lines of an explanation. The rows are wrapped to `width` cells unless it is 0."""
+    for reason in evidence.redirects:
+        yield f"The {evidence.operation} was redirected: {reason}."
     facts = evidence.facts
     if facts is None:
         yield _describe_missing_facts(evidence)

@@ -229,7 +229,7 @@ def _linearizable_keys(quorum: QuorumConfig, prefixes: Sequence[str]) -> Guarant
 
 def _reads_see_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
     n, r, w, mode = quorum.n, quorum.r, quorum.w, quorum.mode
-    overlap = r + w > n
+    overlap, condition = r + w > n, ""
     if not overlap:
         text = (
             f"Stale reads are possible because R+W = {r + w} <= N = {n}: a read may reach only "
@@ -242,17 +242,15 @@ def _reads_see_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
             "after a write is acknowledged returns that write or a newer one."
         )
     else:
+        condition = "if the client can reach a quorum of primary replicas"
         text = (
-            "Stale reads are possible with a sloppy quorum: a fallback node can accept a write "
-            "for an unreachable replica, and a read on the other side of a network partition can "
-            "miss that write. If all of a key's primary replicas were reachable "
-            "during both the write and the read, the read returns that "
-            "write or a newer one, because "
-            f"R+W = {r + w} > N = {n}."
+            f"Reads see acknowledged writes {condition} for both the write and the read, because "
+            f"R+W = {r + w} > N = {n}. Otherwise, fallback nodes complete the quorum, and reads "
+            "can miss such a write until its hints have been delivered."
         )
         if not _has_fallbacks(quorum, nodes):
             text += " This cluster has no fallback nodes until you add a node."
-    return Guarantee("read_your_writes", overlap and mode == "strict", text)
+    return Guarantee("read_your_writes", overlap and mode == "strict", text, condition)
 
 
 def may_miss_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:

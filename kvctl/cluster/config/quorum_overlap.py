@@ -21,8 +21,8 @@ def describe_overlap(n: int, r: int, w: int, mode: str) -> str:
     )
     if mode == "sloppy":
         text += (
-            " With a sloppy quorum, a read can still miss a write that a fallback node accepted "
-            "for an unreachable replica."
+            " With a sloppy quorum, this holds whenever the client can reach a quorum of primary "
+            "replicas. Otherwise, fallback nodes complete the quorum, and a read can be stale."
         )
     return text
 

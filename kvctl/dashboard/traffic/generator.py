@@ -27,6 +27,7 @@ from threading import Event
 from typing import TYPE_CHECKING
 
 from kvctl.client.client import stale_reads_default
+from kvctl.client.stale_reads import is_last_resort
 from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import IndeterminateError, StoreError
@@ -210,7 +211,7 @@ class TrafficGenerator:
                 result = client.get(key, via=via)
         except StoreError:
             return Outcome.REJECTED
-        if len(result.siblings) > 1 and not (self._side or result.possibly_stale):
+        if len(result.siblings) > 1 and not (self._side or is_last_resort(result)):
             # Let the next write resolve the conflict.
             self._contexts[key] = result.context
             self._uncertain.add(key)

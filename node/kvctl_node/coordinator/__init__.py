@@ -6,6 +6,7 @@ Suggested reading order:
 2. `validation`, `redirects`: request validation and backpressure, and how a slow node steps aside.
 3. `replica_plan`, `quorum`: which nodes to contact, and when enough have responded.
    `dc_replica_plan` extends the plan to multiple data centers. `errors` describes a missed quorum.
+   `primary_preference` keeps fallback nodes out of a quorum that primary replicas can form.
 4. `base`: the base class and shared dependencies of all coordinators.
 5. `put`, `get`, `scan`: one coordinator per request type. Puts also use `put_states`,
    `read_before_write`, `fanout`, `put_responses`, `parked_put` and `log_trimming`. Gets use

@@ -174,6 +174,9 @@ class RequestCoordinator(ABC):
     """The number of client requests that this coordinator represents."""
     timed_out = False
     """Whether the coordinator has stopped waiting for replies because its deadline passed."""
+    reserve_ms = 0
+    """The time before the deadline at which fallback nodes start to count in place of silent
+    primaries (see `primary_preference`), or 0 if they already do or the plan has none."""
 
     def __init__(
         self, here: CoordinatingNode, origin: Origin, deadline_ms: int, now: Instant
@@ -195,6 +198,22 @@ class RequestCoordinator(ABC):
     def due_ms(self) -> int:
         """The deadline on the monotonic clock, which is immune to wall-clock jumps."""
         return int(self.began.monotonic_s * 1000) + self.deadline_ms - self.began.wall_ms
+
+    def awaits_primary(self, quorum: Quorum) -> bool:
+        """Return whether to keep waiting for a primary, although `quorum` is reached."""
+        return bool(self.reserve_ms) and quorum.awaits_primary
+
+    def on_timer(self, now: Instant) -> None:
+        """Handle the start of the reserve, or else the deadline."""
+        if not self.reserve_ms:
+            self.on_deadline(now)
+            return
+        self.reserve_ms = 0
+        if not self.answered:
+            self.on_primaries_overdue(now)
+
+    def on_primaries_overdue(self, now: Instant) -> None:  # noqa: B027 - only some have a reserve
+        """Take any step that was waiting only for a primary."""
 
     def is_expired(self, now: Instant) -> bool:
         """Return whether the deadline has passed."""

@@ -1,9 +1,9 @@
 """Forwarding of a request to a replica of its key.
 
-A node that is not in the key's replica plan forwards the request to a node that is, preferring a
-prompt one, and relays the response. The target never forwards the request again. A forwarded put
-can outlive the forwarding node, so a client can forbid forwarding until it is prepared for that
-(`ClientPut.may_forward`).
+A node that is not in the key's replica plan forwards the request to a node that is, and relays the
+response. It prefers a target that reaches a quorum of primaries, and then a prompt one. The target
+never forwards the request again. A forwarded put can outlive the forwarding node, so a client can
+forbid forwarding until it is prepared for that (`ClientPut.may_forward`).
 
 If the target does not respond, a get fails with `unavailable` and the client immediately tries
 another node. The outcome of a put is unknown in that case, so this node sends no response. The
@@ -18,6 +18,7 @@ from typing import Final
 
 from kvctl_node.coordinator.base import CoordinatingNode, Origin, Reply, RequestCoordinator
 from kvctl_node.coordinator.linearizable.key_queues import lifetime_ms
+from kvctl_node.coordinator.primary_preference import find_usable, primary_quorums
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import UNREACHABLE_HINT, FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
@@ -30,6 +31,7 @@ from kvctl_node.protocol.client_messages import (
     FailureCause,
 )
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
+from kvctl_node.protocol.primary_quorums import count_shortfall
 
 REPLY_ALLOWANCE_MS: Final = 250
 """Extra time that the forwarder waits beyond the target's deadline for the response to arrive."""
@@ -57,6 +59,7 @@ class ForwardedRequest(RequestCoordinator):
             self.deadline_ms = now.wall_ms + lifetime_ms(request, here.timing, now)
         self.deadline_ms += REPLY_ALLOWANCE_MS
         self._plan = plan.read_plan
+        self._whole_plan = plan
         self._detector = detector
         self._rng = rng
         self._target = ""
@@ -64,7 +67,7 @@ class ForwardedRequest(RequestCoordinator):
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
-        targets = self._first_primary() if self._is_linearizable else self._candidates()
+        targets = self._first_primary() if self._is_linearizable else self._candidates(now)
         if not targets:
             message = f"{here.name} cannot reach any replica of the key; nothing was stored"
             self.fail(
@@ -93,7 +96,7 @@ class ForwardedRequest(RequestCoordinator):
         late = self.here.liveness.late
         return [target for target in targets if target not in late] or targets
 
-    def _candidates(self) -> list[str]:
+    def _candidates(self, now: Instant) -> list[str]:
         """Return the nodes to forward to, preferring primaries and the local data center."""
         plan, dcs, own_name = self._plan, self.here.ring.dc_by_node, self.here.name
         nodes = plan.groups[0].nodes if plan.groups else plan.by_node
@@ -101,12 +104,36 @@ class ForwardedRequest(RequestCoordinator):
         targets = primaries or list(nodes)
         if isinstance(self._request, ClientUpdate):  # Fallback nodes do not coordinate updates.
             targets = primaries or [node for node in plan.by_node if node not in plan.fallbacks]
+        targets = self._closest_to_quorum(targets, now)
         targets = [target for target in targets if dcs.get(target) == dcs.get(own_name)] or targets
         targets = self._prefer_prompt(targets)
         # Avoid nodes with an unanswered probe, which may be about to time out.
         return [
             target for target in targets if target not in self.here.liveness.awaiting_since_s
         ] or targets
+
+    def _closest_to_quorum(self, targets: list[str], now: Instant) -> list[str]:
+        """Return the targets that reach a quorum of primaries, by their own latest reports.
+
+        If none does, return the one that a client would choose, so that reads and writes meet.
+        """
+        here, health = self.here, self.here.liveness.health
+        unusable = here.liveness.unusable(now)
+        if not (unusable or any(health[target].unusable for target in targets)):
+            return targets
+        quorums = primary_quorums(here, self._request, self._whole_plan)
+        shortfalls = {
+            target: count_shortfall(quorums, find_usable(here, target, health[target].unusable))
+            for target in targets
+            if target not in unusable
+        }
+        if not shortfalls:
+            return targets
+        least = min(shortfalls.values())
+        best = [target for target, shortfall in shortfalls.items() if shortfall == least]
+        if not least:
+            return best
+        return [next((node for node in quorums[0].replicas if node in best), best[0])]
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if sender != self._target:

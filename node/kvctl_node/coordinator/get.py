@@ -7,7 +7,8 @@ and tracks what each replica holds.
 
 Only authoritative responses count toward R. A replica that is rebuilding or has a corrupt record
 cannot prove that the key is absent. With fewer than R authoritative responses, the get fails with
-`unavailable` rather than returning "not found".
+`unavailable` rather than returning "not found". A fallback that has the key counts too, but only
+in place of a primary that cannot (`primary_preference`), and the response then says so.
 
 The coordinator keeps collecting replies after it responds, and then repairs the stale replicas.
 Blocking read repair runs before the response instead. See `read_repair` for both. With
@@ -22,6 +23,7 @@ from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.expiry import has_live_value, hide_expired
 from kvctl_node.causality.idempotency import EMPTY_IDEMPOTENCY_LOG, decode_idempotency_log
+from kvctl_node.config.node_order import sort_names
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
     Origin,
@@ -159,6 +161,8 @@ class GetCoordinator(RequestCoordinator):
         quorum = self._quorum
         if not self.answered:
             if quorum.is_reached:
+                if self.reserve_ms and quorum.awaits_primary:
+                    return
                 if self._request.repair == _BLOCKING and (self._has_mismatch or self._is_moving):
                     self._start_blocking_read_repair(now)
                 else:
@@ -167,6 +171,10 @@ class GetCoordinator(RequestCoordinator):
                 self._fail()  # Keep collecting replies so that read repair still runs.
         if self.answered and quorum.is_complete:
             self._finish(now)
+
+    def on_primaries_overdue(self, now: Instant) -> None:
+        if self._read_repair_quorum is None:
+            self._check_progress(now)
 
     @property
     def _content(self) -> bytes:
@@ -191,7 +199,15 @@ class GetCoordinator(RequestCoordinator):
             tuple(self._quorum.acked),
             self._plan.degraded,
             self._explanation() if self._request.explain or self._request.lists else None,
+            self._missing_primaries() if self._plan.fallbacks else (),
         )
+
+    def _missing_primaries(self) -> tuple[str, ...]:
+        """Return the primaries that did not count, if fewer than R did."""
+        plan, acked = self._plan, self._quorum.acked
+        if self._quorum.groups[0].count_primaries(acked) >= self._r:
+            return ()
+        return tuple(sort_names({*plan.by_node.values(), *plan.missing}.difference(acked)))
 
     def _blocking_quorum_size(self) -> int:
         """Return how many responses a blocking read needs: the larger of R and N - R + 1."""

@@ -58,7 +58,7 @@ class RequestsInFlight:
         return request is not None and not request.answered
 
     def on_tick(self, now: Instant) -> None:
-        """Notify the requests whose deadline has passed."""
+        """Notify the requests whose deadline has passed, or whose reserve has begun."""
         now_ms, deadlines = int(now.monotonic_s * 1000), self._deadlines
         due: list[int] = []
         while deadlines and deadlines[0][0] < now_ms:
@@ -66,8 +66,8 @@ class RequestsInFlight:
         for request_id in due:
             request = self.coordinated.get(request_id)
             if request is not None:
-                self.step(request, now, request.on_deadline)
-                if not request.done:
+                self.step(request, now, request.on_timer)
+                if not request.done and request.id == request_id:
                     heappush(deadlines, (request.due_ms, request_id))
 
     def next_s(self) -> float:
@@ -95,7 +95,7 @@ class RequestsInFlight:
     def adopt(self, request: RequestCoordinator) -> None:
         """Add a request to the table without changing the `unanswered` count."""
         self.coordinated[request.id] = request
-        heappush(self._deadlines, (request.due_ms, request.id))
+        heappush(self._deadlines, (request.due_ms - request.reserve_ms, request.id))
         if len(self.coordinated) > COLLECTING_MAX + self.backpressure_limit:
             self._evict_oldest_answered()
 
@@ -113,7 +113,7 @@ class RequestsInFlight:
             # The request started a new round, whose replies carry a new ID.
             del self.coordinated[request_id]
             self.coordinated[request.id] = request
-            heappush(self._deadlines, (request.due_ms, request.id))
+            heappush(self._deadlines, (request.due_ms - request.reserve_ms, request.id))
 
     def take_unfinished(self, now: Instant) -> list[UnfinishedRequest]:
         """Remove and return the unanswered local requests, to restart them after a ring change.

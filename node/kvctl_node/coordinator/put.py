@@ -46,6 +46,7 @@ from kvctl_node.coordinator.base import (
 )
 from kvctl_node.coordinator.fanout import fan_out, store_hints_for_unreachable, store_local_hints
 from kvctl_node.coordinator.log_trimming import on_stable
+from kvctl_node.coordinator.primary_preference import is_futile_delete
 from kvctl_node.coordinator.put_responses import record_write_event
 from kvctl_node.coordinator.put_states import PutState
 from kvctl_node.coordinator.quorum import Quorum
@@ -144,6 +145,9 @@ class PutCoordinator(RequestCoordinator):
         if self._quorum.is_missed:
             self.reject(self.too_few_reachable())
             return
+        if self._plan.fallbacks and is_futile_delete(request, self._plan):
+            self.reject(put_responses.no_primary_for_delete(self.origin.request_id, self._plan))
+            return
         if not here.storage.accepts_writes():
             self.reject(put_responses.storage_backpressure(self.origin.request_id, here))
             return
@@ -216,6 +220,12 @@ class PutCoordinator(RequestCoordinator):
             self._quorum.add_failure(peer)
             primary, key = self._plan.by_node[peer], self._request.key
             self.here.handoff.store_hints([primary], self._partition, key, now, counted=False)
+            self._check_acks(now)
+
+    def on_primaries_overdue(self, now: Instant) -> None:
+        if prior := self._read_in_progress:
+            self._check_read(prior, now)
+        else:
             self._check_acks(now)
 
     def on_deadline(self, now: Instant) -> None:
@@ -297,7 +307,8 @@ class PutCoordinator(RequestCoordinator):
         """
         sloppy = self._sloppy and not self._request.attempt
         if prior.has_enough_responses(sloppy=sloppy):
-            self._write_after_read(prior, now)
+            if not self.awaits_primary(prior.quorum):
+                self._write_after_read(prior, now)
         elif prior.quorum.is_missed and not sloppy:
             self._fail_reading(prior)
 
@@ -398,6 +409,8 @@ class PutCoordinator(RequestCoordinator):
             if not quorum.is_missed:
                 return  # Usually, more acknowledgments are still to come.
             self._fail_replicating()
+        elif self.reserve_ms and quorum.awaits_primary:
+            return
         elif state is _OVERWRITING and (self._reports is not None or self.here.quorum.r > self._w):
             self._check_reports(self._reports or self._ensure_reports(), now)
         elif state is _SUPERSEDING:
@@ -441,6 +454,8 @@ class PutCoordinator(RequestCoordinator):
         The replicas' reports determine whether it does.
         """
         if reports.has_enough_responses(sloppy=self._sloppy):
+            if self.awaits_primary(reports.quorum):
+                return
             if reports.has_versions_beyond(decode_object(self._minted.record.content)):
                 self._replace(reports, now)
             else:

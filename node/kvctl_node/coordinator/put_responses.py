@@ -156,6 +156,18 @@ def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
     )
 
 
+def no_primary_for_delete(request_id: int, plan: ReplicaPlan) -> Failed:
+    """Return the failure for a plain delete that only fallback nodes would receive."""
+    return Failed(
+        request_id,
+        FailureKind.UNAVAILABLE,
+        "cannot delete the key without a primary replica: "
+        f"{describe_reachable(plan.read_plan)}; nothing was stored",
+        UNREACHABLE_HINT,
+        cause=FailureCause.NO_QUORUM,
+    )
+
+
 def storage_backpressure(request_id: int, here: CoordinatingNode) -> Failed:
     """Return the `overloaded` failure for a coordinator whose storage is not accepting writes."""
     if here.storage.has_space():

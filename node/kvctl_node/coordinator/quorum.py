@@ -28,6 +28,8 @@ class QuorumGroup(NamedTuple):
     """The number of preference-list entries, including those without an available node."""
     dc: str = ""
     """The data center to which the group is restricted, or "" if it is unrestricted."""
+    fallbacks: Collection[str] = ()
+    """The nodes that count in place of an unreachable primary. Some may be outside the group."""
 
     @property
     def is_short(self) -> bool:
@@ -37,6 +39,10 @@ class QuorumGroup(NamedTuple):
     def count_members(self, nodes: Collection[str]) -> int:
         """Return how many of `nodes` belong to this group."""
         return sum(node in self.nodes for node in nodes)
+
+    def count_primaries(self, nodes: Collection[str]) -> int:
+        """Return how many of `nodes` are primary replicas in this group."""
+        return sum(node in self.nodes and node not in self.fallbacks for node in nodes)
 
 
 class Quorum:
@@ -119,6 +125,15 @@ class Quorum:
     def is_complete(self) -> bool:
         """Whether every node has acknowledged or failed."""
         return len(self.acked) + len(self.failed) == len(self.nodes)
+
+    @property
+    def awaits_primary(self) -> bool:
+        """Whether a primary has yet to reply in a group in which too few have acknowledged."""
+        waiting = [node for node in self.nodes if self.is_waiting_for(node)]
+        return any(
+            group.count_primaries(self.acked) < group.needed and group.count_primaries(waiting)
+            for group in self.groups
+        )
 
     @property
     def is_pending(self) -> bool:

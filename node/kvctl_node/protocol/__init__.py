@@ -28,8 +28,9 @@ need.
       every member            MapStatus                     MapStatus, MapNews
       Paxos proposer          MapPrepare, MapAccept         MapPromise, MapAccepted, MapOutbid
 
-Messages between clients and nodes are in `client_messages`. Everything else that a node reports is
-also typed, and kvctl decodes it with these same types:
+Messages between clients and nodes are in `client_messages`, and `primary_quorums` describes what a
+redirected request needs. Everything else that a node reports is also typed, and kvctl decodes it
+with these same types:
 
 * `status`: a node's status snapshot.
 * `request_counts`: the snapshot's request counts and latency histograms.

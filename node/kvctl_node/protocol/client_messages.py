@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Final, final
 
 import msgspec
 
+from kvctl_node.protocol.primary_quorums import PrimaryQuorum
 from kvctl_node.protocol.status import NodeSnapshot
 
 MESSAGES_PER_FRAME_MAX: Final = 1 << 16
@@ -66,14 +67,18 @@ class RepairMode(IntEnum):
 
 
 class _Redirectable(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """The last field of every get and put.
+    """The last fields of every get and put.
 
-    msgspec places a keyword-only field after those of any subclass, which is where the protocol
-    has it.
+    msgspec places keyword-only fields after those of any subclass, which is where the protocol
+    has them.
     """
 
     may_redirect: bool = False
     """Whether a node may reject the request with `redirect` instead of delaying it."""
+    needs_primaries: bool = False
+    """Whether a node that reaches too few primary replicas rejects the request with `redirect`,
+    instead of completing the quorum with fallback nodes. A get of the empty key with this flag asks
+    for `Failed.reachable`."""
 
 
 class ClientPut(_Redirectable, array_like=True, frozen=True, gc=False, tag=1):
@@ -316,6 +321,9 @@ class GetDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=34):
     replied: tuple[str, ...]
     degraded: bool = False
     explanation: dict[str, Any] | None = None
+    missing_primaries: tuple[str, ...] = ()
+    """The primary replicas that did not count, if fallback nodes completed the read quorum. The
+    result may then be stale."""
 
 
 class ScanDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=35):
@@ -401,8 +409,14 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     has_value: bool = False
     """True if a get missed its quorum on a primary replica that has a live value for the key."""
     redirect: bool = False
-    """True if the node did not execute a request that has `may_redirect`, to avoid a delay. Send
-    it to another node, or to this one without that flag."""
+    """True if the node did not execute a request because of its `may_redirect` or
+    `needs_primaries`. Send it to another node, or to this one without that flag."""
+    primary_quorums: tuple[PrimaryQuorum, ...] = ()
+    """After a redirect for `needs_primaries`, the quorums that a coordinator has to reach. Each is
+    an array of the primary replicas, the number of them needed, and their data center, if any."""
+    reachable: tuple[str, ...] = ()
+    """In the reply to a get of the empty key with `needs_primaries`, the nodes that this one can
+    coordinate with, including itself. `cause` is 7 if its disk is full."""
 
 
 class FailureCause(IntEnum):

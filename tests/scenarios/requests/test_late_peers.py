@@ -242,8 +242,9 @@ def test_resumed_node_is_not_late():
 @pytest.mark.parametrize(
     "message", [ClientGet, ClientPut, ClientExpiringPut, ClientConditionalPut, ClientUpdate]
 )
-def test_redirect_flag_follows_every_released_field(message):
-    assert msgspec.structs.fields(message)[-1].name == "may_redirect"
+def test_redirect_flags_follow_every_released_field(message):
+    last_fields = [field.name for field in msgspec.structs.fields(message)[-2:]]
+    assert last_fields == ["may_redirect", "needs_primaries"]
 
 
 def test_large_cluster_ignores_the_round_trips_of_its_start_up():

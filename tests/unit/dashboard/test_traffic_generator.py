@@ -46,7 +46,7 @@ def scripted_engine(
     client = engine.connect.return_value.__enter__.return_value
     client.put.return_value = MagicMock(context="written", revision=None)
     client.get.return_value = MagicMock(
-        context="read", revision=None, siblings=[b"v"] * siblings, possibly_stale=is_stale
+        context="read", revision=None, siblings=[b"v"] * siblings, _is_last_resort=is_stale
     )
     return engine, client
 

@@ -249,11 +249,12 @@ def _message_fields(message: type) -> str:
     if len(rows) == 1:
         return f"Its only field is {rows[0][0]}."
     if message is not ClientPut and issubclass(message, ClientPut):
-        *leading, last = _wire_rows(ClientPut)
-        inherited = [*rows[: len(leading)], rows[-1]]
-        assert inherited == [*leading, last], f"{message.__name__} redefines a field"
-        rows = rows[len(leading) : -1]
-        intro = f"It has all the fields of `ClientPut`, and these before {last[0]}:\n\n"
+        base = _wire_rows(ClientPut)
+        shared = [row[0] for row in base].index("`may_redirect`")
+        end = shared + len(rows) - len(base)
+        assert [*rows[:shared], *rows[end:]] == base, f"{message.__name__} redefines a field"
+        rows = rows[shared:end]
+        intro = "It has all the fields of `ClientPut`, and these before `may_redirect`:\n\n"
     return intro + _table(("Field", "Type", "Description"), rows)
 
 
@@ -343,7 +344,7 @@ def guarantees() -> str:
     rows = [
         [
             _GUARANTEE_LABELS.get(names[0].name, names[0].name.replace("_", " ")),
-            *("yes" if item.holds else "no" for item in names),
+            *("yes" if item.holds else item.condition or "no" for item in names),
         ]
         for names in zip(*promised, strict=True)
         if names[0].name not in ("convergent_types", "linearizable_keys")  # Not set by a quorum.

@@ -11,13 +11,13 @@ from kvctl_node.ports import Instant
 class IdleRequest:
     """A request that only waits for its deadline."""
 
-    size, answered = 1, False
+    size, answered, reserve_ms = 1, False, 0
 
     def __init__(self, number: int, due_ms: int) -> None:
         self.id, self.due_ms = number, due_ms
         self.done = False
 
-    def on_deadline(self, now: Instant) -> None:
+    def on_timer(self, now: Instant) -> None:
         assert not self.done, "the deadline fired twice"
         assert self.due_ms < now.monotonic_s * 1000, "the deadline fired early"
         self.done = True

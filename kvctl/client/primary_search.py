@@ -1,0 +1,208 @@
+"""The search for a coordinator that reaches a quorum of a key's primary replicas.
+
+A node that could serve a request only with the help of fallback nodes redirects it, and names the
+quorums that it lacks (`kvctl_node.coordinator.primary_preference`). The client must not try the
+other nodes with the request itself: a write that is sent to a paused node has an unknown outcome.
+It asks each node which peers it reaches, and ranks those that respond:
+
+1. The fewer primaries a node lacks, the better.
+2. Among equals, the order of the preference list decides. Even without a quorum, the reads and
+   writes of a key therefore meet on one node.
+
+If the best node lacks no primary, the request keeps `needs_primaries`, so that the node checks
+that again. Otherwise, the request drops the flag, and fallback nodes complete its quorum.
+
+The reports describe nodes, so all keys share them. Silence is a report too, and makes the node
+the last resort for other requests (`routing`). A busy client renews the reports before they expire,
+so only its first requests wait for a node that does not respond.
+
+Two overwrites of a key through different coordinators can leave siblings. A redirected write
+therefore waits while an earlier one is in flight elsewhere, and follows it if that takes too long.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from math import inf
+from typing import NamedTuple, Protocol
+
+from kvctl.client.request import Pending
+from kvctl.client.routing import Router
+from kvctl.client.topology_refresh import TopologyRefresher
+from kvctl_node.protocol.client_messages import Failed, FailureCause
+from kvctl_node.protocol.primary_quorums import PrimaryQuorum, count_shortfall
+
+WAIT_S = 0.5
+"""How long to wait for a report, in addition to the node's last round trip."""
+SILENT_WAIT_S = 0.05
+"""How long to wait for a node that did not respond the last time."""
+LIFETIME_S = 1.0
+"""How long a report is used, which matches the default interval between the nodes' probes."""
+WAIT_SHARE = 0.25
+"""The largest fraction of its remaining time that a request spends on the search."""
+LEFT_MIN_S = 0.1
+"""The time that a request has left after the search, however short its timeout is."""
+
+
+class SearchLoop(Protocol):
+    """The part of the request loop that `PrimarySearch` uses."""
+
+    refresher: TopologyRefresher
+    router: Router
+
+
+@dataclass
+class _Report:
+    """What the client knows about one node. Times are monotonic seconds."""
+
+    reachable: frozenset[str] = frozenset()
+    """The nodes that it can coordinate with, including itself. Empty if it cannot coordinate."""
+    is_disk_full: bool = False
+    is_silent: bool = False
+    as_of: float = -inf
+    """The start of the latest check that was answered or is overdue."""
+    asked_at: float = -inf
+    """The start of the latest check."""
+    round_trip_s: float = 0.0
+
+
+class _Search(NamedTuple):
+    """The search on behalf of one redirected request."""
+
+    quorums: Sequence[PrimaryQuorum]
+    redirector: str
+    began_at: float
+    ends_at: float
+
+    @property
+    def primaries(self) -> list[str]:
+        return [replica for quorum in self.quorums for replica in quorum.replicas]
+
+
+class PrimarySearch:
+    """The reports that one client has collected, and the requests that are waiting for them."""
+
+    def __init__(self, loop: SearchLoop, assign: Callable[[Pending, float], None]) -> None:
+        """`assign` starts the next attempt of a request."""
+        self._loop, self._assign = loop, assign
+        self._reports: dict[str, _Report] = {}
+        self._running_since = -inf
+        self.waiting: dict[Pending, _Search] = {}
+
+    def begin(self, pending: Pending, redirect: Failed, now: float) -> None:
+        """Take over a request that its node has redirected. `advance` sends it on."""
+        assert pending.node is not None
+        left_s = pending.deadline - now
+        ends_at = now + min(WAIT_SHARE * left_s, left_s - LEFT_MIN_S)
+        self.waiting[pending] = _Search(redirect.primary_quorums, pending.node, now, ends_at)
+        pending.primary_redirects = (*pending.primary_redirects, (pending.node, redirect.message))
+        pending.node, pending.retry_at = None, inf
+
+    def advance(self, now: float, running_since: float) -> None:
+        """Send on each request whose coordinator is known, and ask the nodes as needed.
+
+        `running_since` is the time since which the client has been running without a pause.
+        """
+        self._running_since = running_since
+        for pending, search in list(self.waiting.items()):
+            if pending.done or pending.reply is not None:
+                del self.waiting[pending]
+            elif route := self._find_route(pending, search, now):
+                del self.waiting[pending]
+                pending.route, pending.retry_at = route, 0.0
+                self._assign(pending, now)
+
+    def _find_route(self, pending: Pending, search: _Search, now: float) -> tuple[str, ...]:
+        """Return the nodes to try, best first, or none if the request must keep waiting."""
+        nodes, delay_s = self._eligible_nodes(search), search.began_at - pending.started_at
+        reports: dict[str, _Report] = {}
+        for node in nodes:
+            report = self._poll(node, now, delay_s)
+            if report.as_of >= search.began_at - LIFETIME_S - report.round_trip_s:
+                reports[node] = report
+        ranked = self._rank(pending, search, reports)
+        shortfall, best = ranked[0]
+        route = tuple(node for _, node in ranked)
+        earlier = self._loop.router.detours.rerouted_to(pending)
+        if now < search.ends_at:
+            is_complete = len(reports) == len(nodes)
+            if not (is_complete or (not shortfall and _is_confirmed(best, search, reports))):
+                return ()
+            if earlier not in (None, best):
+                return ()
+        if shortfall or earlier not in (None, best):
+            pending.accept_fallbacks()
+        return route if earlier is None else (earlier, *route)
+
+    def _eligible_nodes(self, search: _Search) -> list[str]:
+        """Return all nodes, or those of the only data center that the request's quorums are in."""
+        router = self._loop.router
+        dcs = {quorum.dc for quorum in search.quorums}
+        if len(dcs) > 1 or dcs == {""}:
+            return list(router.connections)
+        return [node for node in router.connections if router.share_dc(node, search.redirector)]
+
+    def _rank(
+        self, pending: Pending, search: _Search, reports: dict[str, _Report]
+    ) -> list[tuple[int, str]]:
+        """Return the possible coordinators, best first, with the primaries that each one lacks."""
+        router, primaries = self._loop.router, search.primaries
+        unusable = {
+            node for node, report in reports.items() if report.is_disk_full and pending.writes
+        }
+        excluded = {*unusable, *pending.avoided, *pending.redirected_by}
+        shortfalls = {
+            node: count_shortfall(search.quorums, report.reachable - unusable)
+            for node, report in reports.items()
+            if report.reachable and node not in excluded
+        }
+        shortfalls.setdefault(search.redirector, count_shortfall(search.quorums, ()))
+        for node, _ in pending.primary_redirects:  # A redirect is newer than any report.
+            if node in shortfalls:
+                shortfalls[node] = max(shortfalls[node], 1)
+
+        def rank(node: str) -> tuple[int, bool, bool, int, str]:
+            position = primaries.index(node) if node in primaries else len(primaries)
+            is_slow = router.detours.is_slow(node)
+            return shortfalls[node], router.is_remote(node), is_slow, position, node
+
+        return [(shortfalls[node], node) for node in sorted(shortfalls, key=rank)]
+
+    def _poll(self, node: str, now: float, delay_s: float) -> _Report:
+        """Return a node's report, and ask for a new one if half of its lifetime has passed.
+
+        `delay_s` is how long the redirect took. A response from this node may take as long.
+        """
+        report = self._reports.setdefault(node, _Report())
+        if report.as_of < report.asked_at:
+            wait_s = SILENT_WAIT_S if report.is_silent else WAIT_S + report.round_trip_s
+            if now < report.asked_at + wait_s + delay_s:
+                return report
+            report.reachable, report.is_silent, report.as_of = frozenset(), True, report.asked_at
+            self._loop.router.connections[node].on_timeout(report.asked_at)
+        if now >= report.asked_at + LIFETIME_S / 2:
+            report.asked_at = now
+            self._loop.refresher.ask_reachable(node, now, partial(self._on_report, report))
+        return report
+
+    def _on_report(self, report: _Report, check: Pending) -> None:
+        reply = check.reply
+        if isinstance(reply, Failed):
+            report.reachable, report.is_silent = frozenset(reply.reachable), False
+            report.is_disk_full = reply.cause == FailureCause.DISK_FULL
+            if check.started_at >= self._running_since:
+                report.round_trip_s = check.finished_at - check.started_at
+        elif check.started_at > report.as_of:
+            report.reachable, report.is_silent = frozenset(), True
+        report.as_of = max(report.as_of, check.started_at)
+
+
+def _is_confirmed(node: str, search: _Search, reports: dict[str, _Report]) -> bool:
+    """Return whether `node` is a primary, and enough of those that it reaches have reported too."""
+    confirmed = {
+        name for name, report in reports.items() if report.reachable and not report.is_disk_full
+    }
+    reached = reports[node].reachable & confirmed
+    return node in search.primaries and not count_shortfall(search.quorums, reached)

@@ -1,0 +1,1 @@
+"""A search for requests that fallback nodes served although primary replicas could have."""
