@@ -48,7 +48,8 @@ def hold_update_lock(
 
     `notify` is called once if the wait is long. Raises `LockedError` or `DeadlockError`.
     """
-    path = directory.path.resolve() / f"{UPDATE_LOCK_PREFIX}{mmh3.hash_bytes(key).hex()}"
+    digest = mmh3.mmh3_x64_128_digest(key).hex()
+    path = directory.path.resolve() / f"{UPDATE_LOCK_PREFIX}{digest}"
     subject = f"key '{escape_line(key)}'"
     with ExitStack() as stack:
         with closing(_Wait(path, subject, timeout_s or math.inf, notify)) as wait:
