@@ -22,8 +22,8 @@ which they run.
       11 storage/engine                              buffers the record; nothing is durable yet
     the coordinator replicates the write
       12 coordinator/fanout                          addresses replicas and stores any hints
-      13 ports/outbox                                holds each `ReplicaPut` until the commit
-      14 storage/commit_log                          COMMIT: one transaction for the entire turn
+      13 storage/commit_log                          COMMIT: one transaction for the entire turn
+      14 core/early_writes                           sends each `ReplicaPut` before the sync
     each replica handles the write in a turn of its own
       15 replication/replica/peer_request_handlers   `on_replica_put` merges and acknowledges
     the acknowledgments arrive

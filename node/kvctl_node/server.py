@@ -84,6 +84,7 @@ from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
 from kvctl_node.runtime.logs.span_file import SpanFile
 from kvctl_node.runtime.removal_watch import RemovalWatch
+from kvctl_node.runtime.send_marker import SendMarker
 from kvctl_node.runtime.slow_motion_lease import LeaseWatch
 from kvctl_node.runtime.stop_signal import StopSignal, pause_process
 from kvctl_node.runtime.transport.curve_sockets import PortTakenError
@@ -180,14 +181,17 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
     """
     config = _load_config(options)
     node_dir = node_home(options.directory, options.name)
-    clock = SystemClock()
+    clock, boot_id, send_marker = SystemClock(), read_boot_id(), SendMarker(node_dir)
     with ExitStack() as resources:
         stop = resources.enter_context(StopSignal())
-        host_faults = HostFaults(clock, partial(free_disk_bytes, node_dir), tuple(CrashPoint))
+        host_faults = HostFaults(
+            clock, partial(free_disk_bytes, node_dir), tuple(CrashPoint), CrashPoint.SYNC_STARTED
+        )
         storage = SqliteStorageEngine.open(
             node_dir,
             config.storage,
             partitions=config.partitions,
+            boot_id=boot_id,
             lost_found=LostFound(options.directory),
             free_bytes=host_faults.free_bytes,
         )
@@ -200,7 +204,9 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         faults = LinkFaults(options.name, random.Random(), SharedCounts(options.directory).claim)
         transport = ZmqTransport(config, options.name, options.directory / "keys", clock, faults)
         resources.callback(transport.close)
-        identity = _open_identity(options, config, storage)
+        identity = _open_identity(options, config, storage, boot_id, send_marker)
+        send_marker.create(identity.nonce)
+        resources.callback(send_marker.remove)
         node = Node(config, identity, storage, random.Random())
         event_log = EventLog(
             node_dir, node=identity.name, generation=identity.generation, publish=transport.publish
@@ -217,7 +223,7 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         prefixes.register(node.admin)
         watches = (watch, lease, prefixes, RemovalWatch(node, options.directory))
         node.timers.runtime_timers = (*watches, fault_control, transport, transport.links)
-        loop = EventLoop(node, storage, transport, event_log, clock)
+        loop = EventLoop(node, storage, transport, event_log, send_marker, clock)
         host_faults.current_turn = lambda: loop.turns
         node.add_runtime_stats = loop.add_process_stats
         if config.tracing.one_in:
@@ -254,7 +260,11 @@ def _run(
 
 
 def _open_identity(
-    options: argparse.Namespace, config: ClusterConfig, storage: SqliteStorageEngine
+    options: argparse.Namespace,
+    config: ClusterConfig,
+    storage: SqliteStorageEngine,
+    boot_id: str,
+    send_marker: SendMarker,
 ) -> NodeIdentity:
     """Load the node's identity from disk and check it against the values kvctl has recorded."""
     last_used_ms = storage.commit_marker.last_used_ms
@@ -266,13 +276,14 @@ def _open_identity(
         former_clusters=config.former_clusters,
         name=options.name,
         durability=config.storage.durability,
-        boot_id=read_boot_id(),
+        boot_id=boot_id,
         fresh_uuid=os.urandom(16).hex(),
         founding_uuid=founding_uuid(config.cluster_id, options.name),
         known_generation=options.known_generation,
         known_actor_epoch=options.known_actor_epoch,
         disk_doubt=storage.stale_disk_reason,
         fits_power_failure=storage.fits_power_failure,
+        killed_nonce=send_marker.find_killed_process(storage.last_sequence),
         members_changed=config.members_changed,
         nonce=options.nonce,
         pid=os.getpid(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from unittest.mock import Mock
 
 import pytest
@@ -9,6 +10,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object
 from kvctl_node.errors import CorruptRecordError, StorageFullError
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
 from kvctl_node.storage.crash_points import CrashPoint
@@ -18,6 +20,7 @@ from tests.support.long_tests import example_count
 from tests.support.placing import place_keys
 
 START = Position(0, b"")
+DELETED = StoredEntry(1, b"b", Record(encode_object(EMPTY_OBJECT), b""))
 
 
 def scan_all(
@@ -78,6 +81,68 @@ def test_the_last_two_commits_that_wrote_are_timed(
     assert commit(4) == (2, 3)
     engine.set_metadata("name", b"value")
     assert commit(5) == (3, 5)
+
+
+@pytest.fixture
+def syncing(disk: Disk) -> Disk:
+    """A disk with `durability = "fsync"`, whose engine has committed its startup work."""
+    engine = disk.engine
+    (engine.database if isinstance(engine, SqliteStorageEngine) else engine).syncs_commits = True
+    engine.commit()
+    return disk
+
+
+@pytest.mark.parametrize(
+    ("change", "may_send"),
+    [
+        (lambda engine: None, True),
+        (lambda engine: engine.hints.add("n2", 1, b"a", size_bytes=1, since_ms=0), True),
+        (lambda engine: engine.note_conflict(b"a", conflicted=True), True),
+        (lambda engine: engine.set_metadata("actor_epoch", b"2"), False),
+        (lambda engine: engine.sync(), False),
+        (lambda engine: engine.preserve([DELETED], "it is old", may_be_last_copy=False), False),
+    ],
+    ids=["record", "hint", "conflict", "metadata", "sync", "lost+found"],
+)
+def test_only_a_turn_of_records_and_hints_may_send_before_its_sync(
+    syncing: Disk, change: Callable[[StorageEngine], object], may_send: bool
+) -> None:
+    engine = syncing.engine
+    assert not engine.may_send_before_sync()
+    engine.put(1, b"a", record(1))
+    change(engine)
+    assert engine.may_send_before_sync() is may_send
+    engine.commit()
+    engine.put(1, b"a", record(2))
+    assert engine.may_send_before_sync()
+
+
+def test_a_commit_that_is_not_synced_has_nothing_to_overlap(disk: Disk) -> None:
+    disk.engine.commit()
+    disk.engine.put(1, b"a", record(1))
+    assert not disk.engine.may_send_before_sync()
+
+
+def test_an_injected_delay_is_overlapped_like_a_sync(disk: Disk) -> None:
+    engine = disk.engine
+    engine.commit()
+    if isinstance(engine, SqliteStorageEngine):
+        engine.on_step = Mock()
+    else:
+        engine.commit_delay_s = 0.1
+    engine.put(1, b"a", record(1))
+    assert engine.may_send_before_sync()
+
+
+def test_a_begun_commit_survives_a_kill(syncing: Disk) -> None:
+    engine = syncing.engine
+    engine.put(1, b"a", record(1))
+    first = engine.begin_commit()
+    engine.commit()
+    engine.put(1, b"a", record(2))
+    assert engine.begin_commit() == first + 1
+    syncing.crash()
+    assert syncing.engine.get(1, b"a") == record(2)
 
 
 def test_prefix_scan_returns_matching_keys(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -124,6 +124,10 @@ SLEEPS = make_profile(awake_s=1.0, ttl_share=0.6)
 """The machine sleeps repeatedly."""
 CRASHES = make_profile(faults={Fault.KILL: 1}, fault_interval_s=0.1)
 """Processes crash at every step of a turn."""
+REBOOTS = make_profile(durability="fsync", faults={Fault.REBOOT: 1}, via_share=0.8)
+"""One host at a time loses power, usually between sending its writes and syncing them."""
+POWER_FAILURES = partial(REBOOTS, faults={Fault.POWER_FAILURE: 1}, fault_interval_s=1.0)
+"""All hosts lose power while some of them are syncing."""
 DUPLICATES = make_profile(
     quorum=QuorumConfig(3, 2, 3, "strict"),
     links=LinkQuality(loss=0.1, duplicates=0.3, straggle_s=0.02),
@@ -290,6 +294,14 @@ CASES = [
     Case(mutants.write_quorum_counts_a_node_twice, {19}, DUPLICATES),
     Case(mutants.merge_keeps_one_sibling, {1}),
     Case(mutants.response_sent_before_commit, {2, 19}, CRASHES),
+    Case(mutants.replica_acks_before_its_sync, {1, 19}, REBOOTS),
+    Case(mutants.keys_keep_their_actor_after_power_failure, {1, 2}, POWER_FAILURES),
+    Case(
+        mutants.counters_keep_their_actor_after_power_failure,
+        {2, 31},
+        partial(REBOOTS, kinds={Kind.COUNTER: 1}),
+    ),
+    Case(mutants.failed_sync_is_taken_for_a_kill, {1, 2}, partial(CRASHES, durability="fsync")),
     Case(mutants.retry_creates_new_version, {4, 20}, PAUSES),
     Case(mutants.other_attempts_not_superseded, {8}, ISOLATED_COORDINATORS),
     Case(mutants.only_latest_request_id_kept, {8}, ISOLATED_COORDINATORS),

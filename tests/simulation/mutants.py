@@ -38,8 +38,10 @@ from kvctl_node.coordinator.read_before_write import PriorRead
 from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.coordinator.validation import RequestValidator
+from kvctl_node.core import early_writes
 from kvctl_node.core.node import Node
 from kvctl_node.errors import CorruptRecordError
+from kvctl_node.membership import identity
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Instant, Record, StorageEngine
@@ -155,6 +157,33 @@ def response_sent_before_commit(patch: pytest.MonkeyPatch) -> None:
         host.storage.commit()
 
     patch.setattr(SimulatedHosts, "_complete", complete)
+
+
+def replica_acks_before_its_sync(patch: pytest.MonkeyPatch) -> None:
+    """Let acknowledgments leave with the replica writes."""
+    patch.setattr(early_writes, "_WRITES", early_writes._WRITES | {ReplicaPutAck})
+
+
+def _raise_epoch_instead_of_retiring(patch: pytest.MonkeyPatch) -> None:
+    def raise_only(self: NodeIdentity, storage: StorageEngine, *, above: int, gap: int = 0) -> None:
+        self.raise_actor_epoch(storage, above=above)
+
+    patch.setattr(NodeIdentity, "retire_actors", raise_only)
+
+
+def keys_keep_their_actor_after_power_failure(patch: pytest.MonkeyPatch) -> None:
+    """Only raise the actor epoch, so that an existing key reuses the dot of a lost commit."""
+    _raise_epoch_instead_of_retiring(patch)
+
+
+def counters_keep_their_actor_after_power_failure(patch: pytest.MonkeyPatch) -> None:
+    """Only raise the actor epoch, so that a counter reuses the dot of a lost increment."""
+    _raise_epoch_instead_of_retiring(patch)
+
+
+def failed_sync_is_taken_for_a_kill(patch: pytest.MonkeyPatch) -> None:
+    """Keep the actors after any exit, unless the host has rebooted."""
+    patch.setattr(identity, "_is_last_process", lambda storage, nonce: True)
 
 
 def retry_creates_new_version(patch: pytest.MonkeyPatch) -> None:

@@ -73,7 +73,7 @@ class Fault(Enum):
     REPAIR = "a manual repair starts, which does not wait to recheck differences"
     DISK_FULL = "a disk is temporarily full"
     MASS_RESTART = "all processes crash simultaneously"
-    REBOOT = "a host reboots and gets a new boot ID"
+    REBOOT = "a host loses power, perhaps between sending a write and syncing it"
     BIT_FLIP = "a record is corrupted on an expendable disk"
     READ_ERROR = "the records on a disk are temporarily unreadable"
     WIPE = "an expendable disk is replaced by an empty one"
@@ -443,7 +443,7 @@ def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Optio
 
 def _with_power_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
     faults = options.faults and options.faults | _draw_weights(rng, POWER_FAULTS, 0.05)
-    return replace(options, faults=faults, durability=rng.choice(["os", "os", "fsync"]))
+    return replace(options, faults=faults, durability=rng.choice(["os", "fsync"]))
 
 
 def _with_late_nodes(options: Options, modes: set[str], rng: random.Random) -> Options:

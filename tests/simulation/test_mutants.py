@@ -40,7 +40,7 @@ def test_every_mutant_has_a_case() -> None:
         function
         for module in (mutants, released_bugs)
         for _, function in getmembers(module, isfunction)
-        if function.__module__ == module.__name__
+        if function.__module__ == module.__name__ and not function.__name__.startswith("_")
     }
     assert defined <= {case.mutant for case in CASES}
     assert sorted(map(str, CASES)) == sorted(read_pins())

@@ -27,3 +27,11 @@ def recover_reads(storage):
     """End `fail_reads`, like a rewrite that finds an SSTable intact."""
     storage._corrupt -= storage._recoverable
     storage._recoverable.clear()
+
+
+def power_off_without_fsync(cluster, name):
+    """Cut the power of a node that ran with `durability = "os"`, so that it must rebuild."""
+    storage = cluster.hosts[name].storage
+    storage.set_metadata("durability", b"os")
+    storage.commit()
+    cluster.power_off(name)

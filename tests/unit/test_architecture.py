@@ -68,6 +68,7 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.runtime.faults.shared_counts",  # counts a fault's messages, in any process
     "kvctl_node.runtime.fd_limits",  # computes a node's open file limit
     "kvctl_node.runtime.logs.rotating_file",  # limits the size of a log, in any process
+    "kvctl_node.runtime.send_marker",  # removes the markers of deleted nodes
     "kvctl_node.runtime.slow_motion_lease",  # reads the lease, in any process
     "kvctl_node.runtime.transport.curve_sockets",  # connects to a node, from any process
     "kvctl_node.runtime.transport.poller",  # polls ZeroMQ sockets, in any process

@@ -54,6 +54,7 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import ConfigError, StoreError
+from kvctl_node.runtime.send_marker import remove_orphaned_markers
 from kvctl_node.runtime.transport.unix_sockets import remove_stale_sockets, requested_transport
 
 
@@ -267,6 +268,7 @@ def take_down(
             reject_unreadable_locks(directory)
             directory.remove()
             Registry(directory.home).delete(directory.name)
+        remove_orphaned_markers()
     return DownDocument(directory.name, [*stopped, *leftover], [*killed, *forced], purge)
 
 

@@ -1,9 +1,9 @@
 """Simulated hosts that run real `Node` objects, each with a disk, a process and clocks.
 
-A turn mirrors one iteration of the runtime's event loop: handle all pending input, commit, and only
-then send. A host can crash between any two of these phases, pause (SIGSTOP), or run slowly, so that
-input queues up between turns. Its disk outlives its process, and can be slow, fill up, fail,
-corrupt records, be wiped, or be restored to an older state.
+A turn mirrors one iteration of the runtime's event loop: handle all input, write the commit,
+send the replica writes, sync, and send the rest. A host can crash between any two of these phases,
+pause (SIGSTOP), or run slowly, so that input queues up between turns. Its disk outlives its
+process, and can be slow, fill up, fail, corrupt records, be wiped, or be rolled back.
 
 Each host's clocks can be skewed by a constant offset within the configured bound.
 """
@@ -11,8 +11,10 @@ Each host's clocks can be skewed by a constant offset within the configured boun
 from __future__ import annotations
 
 import random
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
+from itertools import islice
 from typing import Protocol
 
 import msgspec
@@ -22,6 +24,8 @@ from kvctl.extensions.simulated_cluster.memory_storage import DiskImage, MemoryS
 from kvctl.extensions.simulated_cluster.network import SimulatedNetwork
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.forced_removals import Removals
+from kvctl_node.config.sections import default_durability
+from kvctl_node.core.early_writes import take_early_writes
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import open_identity
@@ -32,7 +36,7 @@ from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, Repl
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.peer_frames import decode_requests
-from kvctl_node.protocol.peer_messages import PeerFrame
+from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.topology.initial import founding_uuid
@@ -57,7 +61,13 @@ class CrashMoment(Enum):
     COMMIT_FAILS = "in its commit"
     """The disk rejects the commit, so the process exits without sending anything."""
     BEFORE_SEND = "before sending"
-    """The commit is durable, but no messages are sent."""
+    """The commit is written, but no messages are sent."""
+    BEFORE_SYNC = "before its sync"
+    """The replica writes are sent, and the commit survives in the page cache."""
+    SYNC_FAILS = "in its sync"
+    """The replica writes are sent, but the disk loses the commit, so the process exits."""
+    POWER_FAILS = "of a power failure"
+    """The replica writes are sent, but the host loses power, and with it the commit."""
     AMID_SENDING = "amid sending"
     """The commit is durable, and only some messages are sent."""
 
@@ -93,6 +103,8 @@ class Host:
     monotonic_ahead_s: float = 0.0
     turns: int = 0
     boots: int = 0
+    killed_nonce: str | None = None
+    """The nonce of the last process if it was only killed, as its send marker would show."""
     start_count: int = 0
     ended_s: float = 0.0
     """The time at which the host's last process exited."""
@@ -145,6 +157,9 @@ class SimulatedHosts:
 
     def on_new_host(self, host: Host) -> None:
         """Handle the addition of a host."""
+
+    def on_early_writes(self, name: str) -> None:
+        """Handle a turn whose replica writes are about to leave before its sync."""
 
     def on_exit(self, name: str, reason: str) -> None:
         """Handle the exit of a node's process."""
@@ -203,11 +218,13 @@ class SimulatedHosts:
         host = self.hosts[name]
         assert host.node is None and not host.retired, f"{name} is running, or gone"
         host.start_count += 1
+        durability = self.config.storage.durability or default_durability()
+        host.storage.syncs_commits = durability == "fsync"
         identity = open_identity(
             host.storage,
             cluster_id=self.config.cluster_id,
             name=name,
-            durability=self.config.storage.durability,
+            durability=durability,
             boot_id=f"boot{host.boots}",
             fresh_uuid=f"{self.rng.getrandbits(128):032x}",
             founding_uuid=founding_uuid(self.config.cluster_id, name),
@@ -216,6 +233,7 @@ class SimulatedHosts:
             known_generation=host.known_generation,
             known_actor_epoch=host.known_actor_epoch,
             disk_doubt=RebuildReason.OLD_COPY if host.disk_was_restored else None,
+            killed_nonce=host.killed_nonce,
             nonce=f"{self.rng.getrandbits(64):016x}",
             pid=host.start_count,
         )
@@ -258,6 +276,8 @@ class SimulatedHosts:
         """Simulate SIGKILL: discard uncommitted data and close every connection."""
         host = self.hosts[name]
         assert host.node is not None, f"{name} is not running"
+        host.storage.crash()
+        host.killed_nonce = host.node.identity.nonce
         host.node.outbox.clear()
         host.node = None
         host.ended_s = self.time.time_s
@@ -267,10 +287,22 @@ class SimulatedHosts:
         host.inbox.clear()
         while host.connections:
             host.connections.popitem()[1].disconnect()
-        host.storage.crash()
         self.on_exit(name, reason)
         for other in self.running():
             self.notice_link(other, name, False)
+
+    def power_off(self, name: str, reason: str = "lost power") -> None:
+        """Cut a host's power. A commit that it was syncing is lost."""
+        host = self.hosts[name]
+        host.boots += 1
+        if host.node is not None:
+            host.storage.lose_begun_commit()
+            self.kill(name, reason)
+
+    def _exit_on_disk_error(self, host: Host, reason: str) -> None:
+        host.storage.lose_begun_commit()
+        self.kill(host.name, reason)
+        host.killed_nonce = None
 
     def pause(self, name: str) -> None:
         """Simulate SIGSTOP: connections stay open, but input queues up unhandled."""
@@ -360,7 +392,7 @@ class SimulatedHosts:
         self._turn(host, Arrivals(links, frames, requests))
 
     def _turn(self, host: Host, arrivals: Arrivals) -> None:
-        """Run one turn of a node: handle input, commit, then send."""
+        """Run one turn of a node: handle input, commit, and send."""
         node = host.node
         assert node is not None
         now = node.turn(arrivals, self.host_time(host))
@@ -372,15 +404,25 @@ class SimulatedHosts:
             self.kill(host.name, f"died {crash_point.value}")
             return
         host.storage.fail_next_commit |= crash_point is CrashMoment.COMMIT_FAILS
+        if crash_point is not CrashMoment.BEFORE_SEND and not host.storage.fail_next_commit:
+            self._send_early_writes(host, node)
         if host.storage.commit_delay_s and host.storage.needs_commit:
             self._end_turn_later(host, node, now, crash_point)
         else:
             self._end_turn(host, node, now, crash_point)
 
+    def _send_early_writes(self, host: Host, node: Node) -> None:
+        if host.storage.may_send_before_sync() and (writes := take_early_writes(node.outbox)):
+            if node.tracer.active:
+                node.tracer.on_sent(writes, self.host_time(host))
+            host.storage.begin_commit()
+            self.on_early_writes(host.name)
+            self.send_to_peers(node, writes)
+
     def _end_turn_later(
         self, host: Host, node: Node, now: Instant, crash_point: CrashMoment | None
     ) -> None:
-        """Block the host for the duration of a slow commit. A crash before its end loses it."""
+        """Block the host for the duration of a slow commit."""
 
         def end_turn() -> None:
             if host.node is node:
@@ -394,10 +436,16 @@ class SimulatedHosts:
     def _end_turn(
         self, host: Host, node: Node, now: Instant, crash_point: CrashMoment | None
     ) -> None:
+        if crash_point is CrashMoment.POWER_FAILS:
+            self.power_off(host.name, f"died {crash_point.value}")
+            return
+        if crash_point is CrashMoment.SYNC_FAILS:
+            self._exit_on_disk_error(host, f"died {crash_point.value}")
+            return
         try:
             self._complete(host, node, now, crash_point)
         except StorageError as error:
-            self.kill(host.name, f"ended: {error.message}")
+            self._exit_on_disk_error(host, f"ended: {error.message}")
             return
         if crash_point is not None:
             self.kill(host.name, f"died {crash_point.value}")
@@ -430,14 +478,11 @@ class SimulatedHosts:
     def flush(self, host: Host, node: Node, destinations_max: int | None = None) -> None:
         """Send a node's output. `destinations_max` simulates a crash partway through sending."""
         outbox = node.outbox
-        peers = list(outbox.to_peers.items())[:destinations_max]
+        peers = dict(islice(outbox.to_peers.items(), destinations_max))
         clients = list(outbox.to_clients.items())
         if destinations_max is not None:
             clients = clients[: destinations_max - len(peers)]
-        for receiver, messages in peers:
-            self.network.send(
-                host.name, receiver, node.ring_epoch, messages, outbox.event_clock.encoded
-            )
+        self.send_to_peers(node, peers)
         for routing_id, replies in clients:
             if routing_id in host.connections:
                 host.connections[routing_id].send_replies(replies)
@@ -447,6 +492,12 @@ class SimulatedHosts:
         for event in outbox.events:
             self.on_event(host.name, event)
         outbox.clear()
+
+    def send_to_peers(self, node: Node, queues: Mapping[str, list[PeerMessage]]) -> None:
+        """Send one frame to each of the given peers."""
+        clock = node.outbox.event_clock.encoded
+        for receiver, messages in queues.items():
+            self.network.send(node.identity.name, receiver, node.ring_epoch, messages, clock)
 
     def _schedule_wakeup(self, host: Host, node: Node, now: Instant) -> None:
         wait_s = max(node.timers.next_s() - now.monotonic_s, 0.001)

@@ -5,7 +5,8 @@ is discarded. Faults can be injected: `full` rejects writes, `fail_next_commit` 
 commit raise without applying anything, `corrupt()` makes a record unreadable until it is rewritten,
 and `fail_reads()` makes intact records unreadable for a while. `image()` captures the committed
 state so that it can be restored like a backup. `observers`, such as the simulation's checkers, see
-every change. A commit survives a power failure too, unless `unsynced` is set to a list.
+every change. A commit survives a power failure too, unless `unsynced` is set to a list. A commit
+that has only begun survives `crash()`, unless `lose_begun_commit()` precedes it.
 
 `tests/contracts` runs the same tests against this engine and SQLite.
 """
@@ -155,6 +156,11 @@ class MemoryStorageEngine:
         self.unsynced: list[DiskImage] | None = None
         """The state before each commit since the last sync, to which a power failure can revert."""
         self._must_sync = False
+        self.syncs_commits = False
+        """Whether every commit waits for a sync, as with `durability = "fsync"`."""
+        self.has_begun_commit = False
+        """Whether the turn is written but not synced. Observers see it once it is synced."""
+        self._commits = 0
         self.lost_found: list[PreservedRecord] = []
         """The preserved records. They belong to the cluster, so they outlive the disk's content."""
         self._preserved: list[PreservedRecord] = []
@@ -283,6 +289,19 @@ class MemoryStorageEngine:
             self._pending or self._pending_metadata or self.hints.pending or self._must_sync
         )
 
+    def may_send_before_sync(self) -> bool:
+        has_more = self._must_sync or self._pending_metadata or self._preserved
+        return bool((self.syncs_commits or self.commit_delay_s) and self._pending and not has_more)
+
+    def begin_commit(self) -> int:
+        self._check_writable()
+        self.has_begun_commit = True
+        return self._commits + 1
+
+    def lose_begun_commit(self) -> None:
+        """Make the next `crash()` discard the turn, as a power failure or a failed sync can."""
+        self.has_begun_commit = False
+
     def commit(self) -> None:
         """Commit the current turn's changes.
 
@@ -305,13 +324,19 @@ class MemoryStorageEngine:
         if self.unsynced:
             self.unsynced.clear()
 
-    def _commit_pending(self) -> None:
+    def _check_writable(self) -> None:
         if self._failed:
             raise StorageError("the storage engine cannot accept writes after a failed commit")
         if self.fail_next_commit:
             self.fail_next_commit = False
             self._failed = True
             raise StorageFullError("commit failed: the disk is full")
+
+    def _commit_pending(self) -> None:
+        if not self.has_begun_commit:
+            self._check_writable()
+        self.has_begun_commit = False
+        self._commits += 1
         for observer in self.observers:
             observer.on_commit(self._pending)
         if self.unsynced is not None:
@@ -346,7 +371,9 @@ class MemoryStorageEngine:
         self.crash()
 
     def crash(self) -> None:
-        """Discard all uncommitted changes."""
+        """Discard the changes that have not been written."""
+        if self.has_begun_commit:
+            self._commit_pending()
         self._preserved.clear()
         self._pending.clear()
         self._pending_metadata.clear()

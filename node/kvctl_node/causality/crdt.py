@@ -52,7 +52,7 @@ _INTEGER: Final = re.compile(rb"0|-?[1-9][0-9]{0,38}")
 
 
 class Updated(NamedTuple):
-    """The outcome of an update. The caller must make `stored` durable before revealing it."""
+    """The outcome of an update. The caller must commit `stored` before revealing it."""
 
     stored: StoredObject
     write: Sibling

@@ -344,8 +344,8 @@ def put_version(
 ) -> tuple[StoredObject, Sibling]:
     """Add a new version that supersedes exactly the versions that `seen` covers.
 
-    Returns the new object and the new sibling. The caller must make the object durable before
-    revealing it to any peer or client.
+    Returns the new object and the new sibling. The caller must commit the object before revealing
+    it, and must retire `actor` if that commit may have been lost.
     """
     client, sequence = request
     basis = compute_basis(seen)
@@ -379,8 +379,8 @@ def replace_version(
     The sibling must not be a replacement already. `known` must not have superseded the write (see
     `is_superseded`), or the two would eliminate each other.
 
-    Returns the new object and the sibling with its replacement dot. The caller must make the object
-    durable before revealing it to any peer or client.
+    Returns the new object and the sibling with its replacement dot. The caller has the same duties
+    as that of `put_version`.
     """
     write = next(other for other in stored.siblings if other.dot == dot)
     assert not write.replaces, "a write can be replaced only once"

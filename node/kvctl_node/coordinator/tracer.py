@@ -23,7 +23,7 @@ not measured.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from operator import eq
 from typing import Any, Final, NamedTuple, Protocol
@@ -324,11 +324,15 @@ class RequestTracer:
         self.facts.on_response(request, span.error)
         self._ending.append(RecordedSpan(self._name, request.id, span))
 
-    def commit(self, began: Instant, store: Callable[[], None], now: Callable[[], Instant]) -> None:
-        """Commit the turn by calling `store`, then end its spans. Raises `StorageError`."""
-        for peer, messages in self._outbox.to_peers.items():
+    def on_sent(self, to_peers: Mapping[str, Sequence[PeerMessage]], began: Instant) -> None:
+        """Record outgoing messages. `commit` does this for those that are still in the outbox."""
+        for peer, messages in to_peers.items():
             for message in messages:
                 self._on_sent(peer, message, began)
+
+    def commit(self, began: Instant, store: Callable[[], None], now: Callable[[], Instant]) -> None:
+        """Commit the turn by calling `store`, then end its spans. Raises `StorageError`."""
+        self.on_sent(self._outbox.to_peers, began)
         self._record_write_paths()
         commit_began = now()
         store()

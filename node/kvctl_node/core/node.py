@@ -3,8 +3,8 @@
 `Node` performs no I/O. Once per turn, the process or simulation that drives it must:
 
 1. Pass the input to `turn`.
-2. Commit the storage, through `tracer.commit` while tracing is active. If the commit fails, discard
-   the outbox and stop permanently.
+2. Commit the storage, through `tracer.commit` while tracing is active. The `early_writes` may be
+   sent before the commit's sync. If the commit fails, discard the outbox and stop permanently.
 3. Call `meter.end_turn` if `meter.has_work`.
 4. Send the contents of `outbox`, and clear it.
 

@@ -26,7 +26,9 @@ class DiskEvidence(NamedTuple):
     fits_power_failure: bool
     """Whether the host has rebooted, and a power failure would explain `doubt`."""
     has_lost_commits: bool
-    """Whether the host has rebooted while the disk may have had unsynced commits."""
+    """Whether the host has rebooted while the disk may have had unsynced, acknowledged commits."""
+    may_have_lost_sent_commit: bool
+    """Whether the disk may lack an unacknowledged commit whose writes have reached replicas."""
 
 
 class DiskAssessment(NamedTuple):
@@ -55,4 +57,5 @@ def assess_disk(disk: DiskEvidence) -> DiskAssessment:
         reason = RebuildReason.LOST_COMMITS
     elif disk.is_behind_actor_epoch:
         reason = RebuildReason.OLD_COPY
-    return DiskAssessment(reason, bool(reason) or disk.is_inherited or is_excused)
+    has_forgotten = disk.may_have_lost_sent_commit and not disk.is_new
+    return DiskAssessment(reason, bool(reason) or disk.is_inherited or is_excused or has_forgotten)

@@ -5,8 +5,8 @@
 * `generation` increases by one at every start.
 * `actor_epoch` is part of the actor ID under which the node counts its writes (`n1#3`). It must be
   raised before a dot could be reused: when storage is new, when the disk is older than the
-  acknowledged writes (a restored backup), when the host crashed and may have lost the last commits,
-  when a record is dropped, and when the actor's entry is pruned from a clock. A reused dot
+  acknowledged writes (a restored backup), when the host or its disk failed and may have lost a
+  commit, when a record is dropped, and when the actor's entry is pruned from a clock. A reused dot
   identifies two values, and one of them is then lost (see riak_kv issues 679 and 1094).
 * `least_actor_epoch` matters when the disk has gone back in time. Its records then name local
   actors whose later dots are missing, so actors from earlier epochs must not mint again. The same
@@ -36,6 +36,12 @@ rebuilds from its peers.
 case, even if it also looks like one of the others. The disk keeps its UUID, because votes and
 generations are always synced. A restore can leave the same traces, so the node starts a new actor
 epoch whenever it blames the first case on a power failure.
+
+**Dots that left before their sync.** Even under `fsync`, a replica can hold a dot from a commit
+that its coordinator has lost (`kvctl_node.core.early_writes`). That commit was never acknowledged,
+so it needs no rebuild. The node retires all its actors, however, unless it stopped cleanly or can
+prove that it was only killed (`kvctl_node.runtime.send_marker`). Raising the epoch would not be
+enough, because existing records keep their actor.
 
 **Why a restart after kill -9 keeps the epoch.** A new epoch would prevent reused dots on a restored
 disk that escaped all these checks. That disk would still lack acknowledged writes and still count
@@ -82,6 +88,10 @@ PRUNING_SAFE_GENERATION = "pruning_safe_generation"
 """Metadata key: the last generation in which `NodeIdentity.retain_actor` was applied."""
 CLOCK_GC = "clock_gc"
 """Metadata key: b"enabled" or b"presumed" once the disk has been in use under clock GC."""
+_SENDS_EARLY = b"fsync after send"
+"""The stored durability of a process whose replica writes leave before their sync. A plain b"fsync"
+would tell any release that opens the disk that its actors survive a power failure.
+"""
 
 
 class NodeIdentity(msgspec.Struct):
@@ -168,6 +178,7 @@ def open_identity(
     members_changed: bool = False,
     former_clusters: Sequence[str] = (),
     fits_power_failure: bool = False,
+    killed_nonce: str | None = None,
 ) -> NodeIdentity:
     """Load or create the node's identity, and commit it before the node sends any message.
 
@@ -175,6 +186,7 @@ def open_identity(
     * `known_generation` and `known_actor_epoch` are the last values in kvctl's registry, or 0.
     * `disk_doubt` is the reason why the disk may not be the one last used here, or None.
     * `fits_power_failure` says whether a power failure would explain `disk_doubt`.
+    * `killed_nonce` identifies a process that was killed with all its commits on this disk.
     * `founding_uuid` is this member's UUID in the initial topology, if it has one. Any later disk
       gets `fresh_uuid`.
     * `members_changed` says whether the membership has ever changed. If it has, an empty disk
@@ -185,7 +197,8 @@ def open_identity(
     identity cannot be committed.
     """
     identity = _load_identity(storage, name, fresh_uuid, nonce, pid)
-    is_other_boot = storage.metadata("boot_id") != boot_id.encode()
+    is_other_boot = has_rebooted(storage, boot_id)
+    was_only_killed = not is_other_boot and _is_last_process(storage, killed_nonce)
     disk = DiskEvidence(
         is_new=storage.metadata("storage_uuid") is None,
         is_inherited=_is_inherited(storage, cluster_id, name, former_clusters),
@@ -195,7 +208,8 @@ def open_identity(
         is_behind_actor_epoch=known_actor_epoch > identity.actor_epoch,
         doubt=disk_doubt,
         fits_power_failure=is_other_boot and fits_power_failure,
-        has_lost_commits=is_other_boot and _may_have_unsynced_commits(storage),
+        has_lost_commits=is_other_boot and may_have_unsynced_commits(storage),
+        may_have_lost_sent_commit=not (was_only_killed or _has_stopped_cleanly(storage)),
     )
     reason, must_retire = assess_disk(disk)
     if _is_behind_generation(storage, COMPLETE_PARTITIONS_GENERATION):
@@ -212,11 +226,17 @@ def open_identity(
     )
     identity.raise_generation(storage, above=known_generation)
     storage.set_metadata(OWNER, f"{cluster_id} {name}".encode())
-    storage.set_metadata("boot_id", boot_id.encode())
-    storage.set_metadata("durability", durability.encode())
-    storage.set_metadata("clean_stop", b"0")
+    _record_start(storage, boot_id, nonce, durability)
     storage.commit()
     return identity
+
+
+def _record_start(storage: StorageEngine, boot_id: str, nonce: str, durability: str) -> None:
+    """Store what the next start needs to tell how this process ended."""
+    storage.set_metadata("boot_id", boot_id.encode())
+    storage.set_metadata("nonce", nonce.encode())
+    storage.set_metadata("durability", _SENDS_EARLY if durability == "fsync" else b"os")
+    storage.set_metadata("clean_stop", b"0")
 
 
 def _choose_actor_epoch(
@@ -236,9 +256,23 @@ def _choose_actor_epoch(
         identity.retire_actors(storage, above=known_epoch, gap=0)
 
 
-def _may_have_unsynced_commits(storage: StorageEngine) -> bool:
-    """Return whether the last process did not stop cleanly, and is not known to have synced."""
-    return storage.metadata("durability") != b"fsync" and storage.metadata("clean_stop") != b"1"
+def has_rebooted(storage: InspectableStore, boot_id: str) -> bool:
+    """Return whether the disk's last process ran in another boot of the host."""
+    return storage.metadata("boot_id") != boot_id.encode()
+
+
+def may_have_unsynced_commits(storage: InspectableStore) -> bool:
+    """Return whether the last process may have acknowledged commits that were never synced."""
+    has_synced = storage.metadata("durability") in (b"fsync", _SENDS_EARLY)
+    return not has_synced and not _has_stopped_cleanly(storage)
+
+
+def _has_stopped_cleanly(storage: InspectableStore) -> bool:
+    return storage.metadata("clean_stop") == b"1"
+
+
+def _is_last_process(storage: InspectableStore, nonce: str | None) -> bool:
+    return nonce is not None and storage.metadata("nonce") == nonce.encode()
 
 
 def _require_rebuild(storage: StorageEngine, reason: RebuildReason) -> None:

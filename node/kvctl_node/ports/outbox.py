@@ -1,7 +1,7 @@
 """The output buffer of a turn, filled by the protocol core and flushed by the runtime.
 
-All messages from one turn to the same destination travel in a single frame. The runtime sends them
-only after the turn's writes are durable ("persist, then send").
+The runtime sends the messages only after the turn's writes are durable ("persist, then send"), in a
+single frame per destination. Only replica writes can leave sooner (`kvctl_node.core.early_writes`).
 """
 
 from __future__ import annotations

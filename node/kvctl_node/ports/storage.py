@@ -287,6 +287,19 @@ class StorageEngine(InspectableStore, Protocol):
         while reads continue. The result does not change within a turn.
         """
 
+    def may_send_before_sync(self) -> bool:
+        """Return whether the turn's commit will wait for the disk, and has only records and hints.
+
+        A turn that sets metadata, calls `sync` or changes `lost+found` does not qualify.
+        """
+
+    def begin_commit(self) -> int:
+        """Write the turn without syncing it, and return the commit's sequence number.
+
+        The writes then survive a crash of the process, but not yet a power failure. Call this only
+        if `may_send_before_sync`, and call `commit` next. On `StorageError`, the process must exit.
+        """
+
     def commit(self) -> None:
         """Make the turn's writes durable. On `StorageError`, the process must exit."""
 

@@ -9,9 +9,10 @@ A node runs in *turns* (event loop iterations), each with these steps:
    (`curve_keys`).
 3. The core handles all messages and timers. It writes to the storage engine and queues outgoing
    messages in the outbox.
-4. One commit makes the turn durable. If the commit fails, nothing is sent and the process exits.
-5. `logs/event_log` writes and publishes the events, and `transport/zmq_transport` sends one frame
-   to each destination.
+4. One commit makes the turn durable. Replica writes leave between the commit's write and its sync.
+   If either step fails, nothing more is sent and the process exits.
+5. `logs/event_log` writes and publishes the events, and `transport/zmq_transport` sends the other
+   messages, in one frame to each destination.
 6. The storage engine runs a bounded slice of maintenance, and `python_gc` runs Python's garbage
    collector if it is due.
 
@@ -25,6 +26,7 @@ Supporting modules:
 * `removal_watch`: blocks a node whose force-removal has begun, and releases it again.
 * `stop_signal`: handles SIGTERM and SIGINT.
 * `boot_id`: distinguishes a host reboot from a process restart.
+* `send_marker`: distinguishes `kill -9` from a disk failure that lost a commit.
 * `process_stats`: measures memory use.
 * `faults`: injects link, clock and disk faults.
 * `logs`: writes the node log, the events, and the spans of sampled requests.

@@ -1,8 +1,8 @@
 """The host's boot ID, which distinguishes a host reboot from a process restart.
 
-With `durability = "os"`, a commit survives a process crash but not a host crash. If the boot ID has
-changed since the last commit and the node did not stop cleanly, its last commits may be missing.
-The node then starts a new actor epoch before it coordinates any request.
+A commit that has not been synced survives a process crash but not a host crash. If the boot ID has
+changed since the last commit and the node did not stop cleanly, such commits may be missing. The
+node then retires its actors before it coordinates any request.
 """
 
 from __future__ import annotations

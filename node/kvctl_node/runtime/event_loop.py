@@ -1,17 +1,18 @@
 """The node's event loop, which runs a sequence of atomic turns.
 
-    poll ─▶ drain ─▶ handle ─▶ timers ─▶ COMMIT ─▶ events ─▶ send ─▶ (maintenance)
-              links, peers, clients      │
-                                         └─ on failure: discard the outbox and exit
+    poll ─▶ handle ─▶ timers ─▶ WRITE ─▶ send replica writes ─▶ SYNC ─▶ events ─▶ send
+            links, peers,       │                               │
+            clients             └─ on failure: discard the outbox and exit
 
 Turns exist for batching, because a commit or a frame costs much more than a message. Under load,
 many messages are waiting when a turn begins, and they share one commit and one frame per
 destination. On an idle node, a turn handles a single message without delay. While commits are slow
 and writes are concurrent, `group_commit` makes the turns larger.
 
-Invariant: nothing is sent until everything that the turn stored is durable. A failed commit rolls
-back the storage but not the core, so the process exits without sending anything. No peer or client
-depends on that turn, because none has received its messages.
+Invariant: only replica writes (`kvctl_node.core.early_writes`) are sent before everything that the
+turn stored is durable. After a failed commit, the core is ahead of the storage, so the process
+exits without sending anything more. No write of that turn has been acknowledged or rejected, so its
+outcome is unknown to the client.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ import logging
 import math
 import time
 
+from kvctl_node.core.early_writes import take_early_writes
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import mark_clean_stop
@@ -35,6 +37,7 @@ from kvctl_node.runtime.group_commit import (
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.process_stats import resident_bytes
 from kvctl_node.runtime.python_gc import GcScheduler
+from kvctl_node.runtime.send_marker import SendMarker
 from kvctl_node.runtime.stop_signal import StopSignal
 from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 
@@ -59,6 +62,7 @@ class EventLoop:
         storage: StorageEngine,
         transport: ZmqTransport,
         event_log: EventLog,
+        send_marker: SendMarker,
         clock: Clock,
     ) -> None:
         self.turns = 0
@@ -67,6 +71,7 @@ class EventLoop:
         self._storage = storage
         self._transport = transport
         self._event_log = event_log
+        self._send_marker = send_marker
         self._clock = clock
         self._gc_scheduler = GcScheduler()
         self._group_commit = GroupCommit()
@@ -75,8 +80,8 @@ class EventLoop:
     def run(self, stop: StopSignal) -> None:
         """Serve until `stop` is requested, then shut down cleanly.
 
-        Raises `StorageError` if the storage engine fails, in which case nothing from that turn was
-        sent.
+        Raises `StorageError` if the storage engine fails, in which case that turn has sent
+        nothing but replica writes.
         """
         self._transport.watch(stop.descriptor)
         self.start()
@@ -132,9 +137,9 @@ class EventLoop:
         try:
             now = core.turn(arrivals, self._turn_started)
             if core.tracer.active:
-                core.tracer.commit(now, storage.commit, self._clock.now)
+                core.tracer.commit(now, self._commit, self._clock.now)
             else:
-                storage.commit()
+                self._commit()
         except StorageError:
             outbox.clear()
             raise
@@ -156,6 +161,18 @@ class EventLoop:
             # If maintenance has work left, the next turn starts immediately and continues it.
             core.timers.poll_requested = storage.maintain()
         self.turns += 1
+
+    def _commit(self) -> None:
+        """Commit the turn, and let its replica writes travel during the sync. HOT PATH."""
+        outbox, storage = self._core.outbox, self._storage
+        if (
+            outbox.to_peers
+            and storage.may_send_before_sync()
+            and (writes := take_early_writes(outbox))
+        ):
+            self._send_marker.write(storage.begin_commit())
+            self._transport.send_to_peers(writes, outbox)
+        storage.commit()
 
     def finish(self) -> None:
         """Drain the node, close its sockets, and record a clean shutdown."""

@@ -1,7 +1,7 @@
 """Group commit, which arranges a node's input into turns so that concurrent writes share a sync.
 
 A node that starts a commit for the first write to arrive is nearly always committing under load. A
-put then waits for about five commits instead of two: for one in progress at each of its three hops,
+put then waits for about four commits instead of one: for one in progress at each of its three hops,
 and for the writes that share a turn with its acknowledgment. While commits take longer than the
 rest of a turn, the event loop therefore does two things before it handles any writes:
 
@@ -14,7 +14,7 @@ A node does neither unless its recent turns had writes from several frames, so a
 one request at a time is delayed only by a node that has fallen behind as a replica.
 
 Invariant: only the time at which the core receives a message changes, as if the network had delayed
-it briefly. Every turn still commits before it sends.
+it briefly. Every turn still syncs before it acknowledges.
 """
 
 from __future__ import annotations

@@ -9,8 +9,9 @@ The implementation is `engine.SqliteStorageEngine`, and its contract is
 1. The record goes into the `memtable`, where reads see it immediately, and into the `commit_log`'s
    list of writes for the current turn (one event loop iteration).
 2. At the end of the turn, `commit` inserts that list as one log row, in one transaction of the
-   `sqlite_database`, and records its sequence number in `disk.commit_marker`. The write is then
-   durable and may be acknowledged.
+   `sqlite_database`, syncs it, and records its sequence number in `disk.commit_marker`. The write
+   is then durable and may be acknowledged. `begin_commit` does only the insert, so that a
+   coordinator can send its replica writes before the sync.
 3. A full memtable is frozen together with its commit log segment. A background thread
    (`background_jobs`) writes it to a new SSTable in key order, one block at a time
    (`sstable.writer`).

@@ -17,6 +17,7 @@ class CrashPoint(StrEnum):
     """A step of the storage engine. Members are listed in the order that a write reaches them."""
 
     COMMIT_STARTED = "commit.started"
+    SYNC_STARTED = "commit.sync_started"
     COMMITTED = "commit.done"
     COMMIT_NOTED = "commit.noted"
     FLUSH_BATCH_WRITTEN = "flush.batch_written"

@@ -19,6 +19,8 @@ from pathlib import Path
 from kvctl_node.config import StorageConfig
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY
 from kvctl_node.errors import CorruptRecordError, DataDirectoryError, StorageError
+from kvctl_node.membership.identity import has_rebooted, may_have_unsynced_commits
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.ports import Position, Record, ScanPage
 from kvctl_node.protocol.status import StorageStats
 from kvctl_node.protocol.storage_paths import ReadPath, WritePath
@@ -28,7 +30,7 @@ from kvctl_node.storage.crash_points import CrashPoint, OnStep
 from kvctl_node.storage.disk.access import check_access, translate_os_error
 from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, CommitMarker
 from kvctl_node.storage.disk.directory_lock import lock_directory
-from kvctl_node.storage.disk.durable_file import make_directory, sync_directory, sync_file
+from kvctl_node.storage.disk.durable_file import make_directory, sync_directory
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.disk.leftover_wal import set_aside_leftover_wal
 from kvctl_node.storage.hint_queues import SqliteHintQueues
@@ -83,12 +85,15 @@ class SqliteStorageEngine:
         """Optional hook that is called at each crash point (`crash_points`)."""
         self._failed = False
         metadata, conflicts = Metadata(database), ConflictedKeys(database)
+        self._metadata = metadata
         self.metadata, self.set_metadata = metadata.get, metadata.set
         self.conflicted, self.note_conflict = conflicts.keys, conflicts.update
         self._flush_through = 0
         """The last commit log segment that an operator has asked to flush."""
         self._needs_sync = False
         """Whether this turn's commit must survive a power failure."""
+        self._write_s: float | None = None
+        """How long it took to write the commit that has begun, or None if none has."""
         self.hints = SqliteHintQueues(database)
         self.tables = TableSet(directory / TABLES_DIRECTORY, database)
         """The SSTables. Public, like `database` and `maintenance`, for inspection."""
@@ -139,6 +144,7 @@ class SqliteStorageEngine:
         config: StorageConfig,
         *,
         partitions: int,
+        boot_id: str = "",
         lost_found: LostFound | None = None,
         on_step: OnStep | None = None,
         free_bytes: Callable[[], int] | None = None,
@@ -147,6 +153,7 @@ class SqliteStorageEngine:
 
         `partitions` cannot change once the directory exists. `on_step` and `free_bytes` (free disk
         space) are hooks for tests and fault injection. `lost_found` defaults to a subdirectory.
+        The host's `boot_id` tells the traces of a power failure from lost data.
 
         Raises `DataDirectoryError` if the directory is in use, inaccessible or in a newer format,
         `CorruptRecordError` if the database is corrupt and must be salvaged, or another
@@ -181,7 +188,7 @@ class SqliteStorageEngine:
                     on_step=on_step,
                 )
                 engine._check_partition_count(partitions)
-                recovery.after_open(engine.tables, engine.stale_disk_reason)
+                recovery.after_open(engine.tables, engine._suspect_loss(boot_id))
                 sync_directory(directory)
             except (sqlite3.Error, UnicodeDecodeError, TypeError) as error:
                 raise translate_open_error(error, directory) from error
@@ -189,6 +196,16 @@ class SqliteStorageEngine:
                 raise translate_os_error(error, directory) from error
             engine._resources = resources.pop_all()
         return engine
+
+    def _suspect_loss(self, boot_id: str) -> RebuildReason | None:
+        """Return `stale_disk_reason`, unless a power failure that lost nothing explains it."""
+        is_excused = (
+            self.stale_disk_reason is RebuildReason.OLD_COPY
+            and self.fits_power_failure
+            and has_rebooted(self, boot_id)
+            and not may_have_unsynced_commits(self)
+        )
+        return None if is_excused else self.stale_disk_reason
 
     def _notify_step(self, point: CrashPoint) -> None:
         if self.on_step is not None:
@@ -290,7 +307,7 @@ class SqliteStorageEngine:
             if written == key:
                 return WritePath(
                     sequence=self._log.last_sequence + 1,
-                    synced=self._needs_sync or self._config.durability == "fsync",
+                    synced=self._needs_sync or self.database.syncs_commits,
                     hints=tuple(hint.target for hint in record.hints) if record else (),
                 )
         return WritePath(sequence=0)
@@ -298,33 +315,60 @@ class SqliteStorageEngine:
     def sync(self) -> None:
         self._needs_sync = True
 
+    def may_send_before_sync(self) -> bool:
+        # An injected delay acts as a sync, so that a slow disk has one effect at any durability.
+        return (
+            (self.database.syncs_commits or self.on_step is not None)
+            and bool(self._pending)
+            and not (self._needs_sync or self._metadata.is_changed or self._recovery.pending)
+        )
+
+    def begin_commit(self) -> int:
+        """Write the turn as one log row, in one transaction with any pending statements."""
+        if self._failed:
+            raise StorageError(
+                "the storage engine cannot accept writes because an earlier commit failed"
+            )
+        began_s = time.monotonic()
+        if self.on_step is not None:  # Checked inline because the hook is almost always unset.
+            self.on_step(CrashPoint.COMMIT_STARTED)
+        try:
+            if self.database.pending_statements:
+                self._write_log_with_statements()
+            else:
+                self._log.write(self._active.segment)
+        except (sqlite3.Error, OSError) as error:
+            self._failed = True
+            raise translate_error(error, "writing to the commit log") from error
+        self._write_s = time.monotonic() - began_s
+        return self._log.last_sequence
+
+    def _write_log_with_statements(self) -> None:
+        with self.database.unsynced_transaction():
+            self.database.run_pending_statements()
+            self._log.write(self._active.segment)
+        self.database.pending_statements.clear()
+        self._metadata.is_changed = False
+        self.hints.on_committed()
+
     def commit(self) -> None:
-        """Make the turn's writes durable as one log row in one transaction.
+        """Write the turn unless `begin_commit` has done so, sync it, and mark it as committed.
 
         Raises `StorageError` on failure. The engine then rejects further commits, because memory
         and disk have diverged and only a restart reconciles them.
         """
         if self._recovery.pending:
             self._recovery.commit()
-        statements = self.database.pending_statements
-        if not (self._pending or statements or self._needs_sync):
+        if self._pending or self.database.pending_statements or self._needs_sync:
+            self.begin_commit()
+        if self._write_s is None:
             return
-        if self._failed:
-            raise StorageError(
-                "the storage engine cannot accept writes because an earlier commit failed"
-            )
-        began_s = time.monotonic()
-        on_step = self.on_step  # Checked inline because the hook is almost always unset.
+        began_s, self._write_s = time.monotonic() - self._write_s, None
+        on_step = self.on_step
         if on_step is not None:
-            on_step(CrashPoint.COMMIT_STARTED)
-        try:
-            if statements or self._needs_sync:
-                self._write_log_with_pending_work()
-            else:
-                self._log.write(self._active.segment)
-        except (sqlite3.Error, OSError) as error:
-            self._failed = True
-            raise translate_error(error, "writing to the commit log") from error
+            on_step(CrashPoint.SYNC_STARTED)
+        if self._needs_sync or self.database.syncs_commits:
+            self._sync_log()
         if on_step is not None:
             on_step(CrashPoint.COMMITTED)
         if self._needs_sync:
@@ -340,19 +384,16 @@ class SqliteStorageEngine:
         if self._active.memory_bytes >= limit or self._log.segment_bytes >= log_limit:
             self._rotate(self._log.last_sequence)
 
-    def _write_log_with_pending_work(self) -> None:
-        """Write the log row in one transaction with any pending statements, and sync if asked."""
-        statements = self.database.pending_statements
-        if statements:
-            with self.database.transaction():
-                self.database.run_pending_statements()
-                self._log.write(self._active.segment)
-            statements.clear()
-            self.hints.on_committed()
-        else:
-            self._log.write(self._active.segment)
-        if self._needs_sync:
-            sync_file(self.database.wal_path)
+    def _sync_log(self) -> None:
+        try:
+            self.database.sync_wal()
+        except OSError as error:
+            self._failed = True
+            raise StorageError(
+                f"cannot sync the commit log: {error.strerror}",
+                hint="check the disk and its free space, then restart the node; no acknowledged "
+                "writes were lost",
+            ) from error
 
     def _rotate(self, last_sequence: int) -> None:
         """Freeze the active memtable, and start a new memtable and log segment."""
@@ -388,6 +429,11 @@ class SqliteStorageEngine:
         if self._flush_through >= self._active.segment and not self._frozen:
             self.freeze_memtable()
         return self.maintenance.run_slice()
+
+    @property
+    def last_sequence(self) -> int:
+        """The sequence number of the last commit."""
+        return self._log.last_sequence
 
     @property
     def last_written_segment(self) -> int:

@@ -22,6 +22,8 @@ class Metadata:
         """Load all values. Raises `CorruptRecordError` or `sqlite3.Error`."""
         self._statements = database.pending_statements
         self._values: dict[str, bytes] = {}
+        self.is_changed = False
+        """Whether this turn has changed a value. The commit resets it."""
         for name, value, checksum in database.execute("SELECT name, value, checksum FROM metadata"):
             if not isinstance(value, bytes) or metadata_checksum(name, value) != checksum:
                 raise CorruptRecordError(f"checksum mismatch in metadata value {name}")
@@ -35,6 +37,7 @@ class Metadata:
         """Set a value. The change becomes durable with the turn's commit."""
         if self._values.get(name) != value:
             self._values[name] = value
+            self.is_changed = True
             row = (name, value, metadata_checksum(name, value))
             self._statements.append(("INSERT OR REPLACE INTO metadata VALUES (?, ?, ?)", row))
 

@@ -16,8 +16,11 @@ another program that opens the database would consider itself the last user and 
 Automatic checkpoints are disabled because they would run during a commit. `maintenance` runs them
 between turns, after a background thread has synced the WAL, which shortens the stall.
 
-`durability = "os"` sets synchronous=NORMAL: a commit is handed to the operating system and survives
-a process crash. `"fsync"` sets FULL: a commit reaches stable storage and survives a power failure.
+A turn commits with synchronous=NORMAL, which hands the commit to the operating system, so that it
+survives a process crash. With `durability = "fsync"`, the engine then calls `sync_wal`, after which
+the commit also survives a power failure. Every other transaction is then synced before the next one
+begins, so only the last one in the WAL can be unsynced. A power failure could otherwise leave a
+complete commit after a torn one, which looks like corruption (`disk.wal_tail`).
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ from kvctl_node.errors import (
     StorageError,
     StorageFullError,
 )
+from kvctl_node.storage.disk.durable_file import sync_data
 from kvctl_node.storage.disk.wal_tail import PAGE_BYTES, has_unreplayed_commits
 from kvctl_node.storage.migrations import FORMAT_VERSION, READABLE_FORMATS
 
@@ -114,6 +118,7 @@ class Database:
         """
         self.path = path
         self.wal_path = path.with_name(path.name + WAL_SUFFIX)
+        self.syncs_commits = durability == "fsync"
         self.connection = sqlite3.connect(path, isolation_level=None, timeout=1.0)
         self.execute = self.connection.execute
         self.cursor = self.connection.cursor()
@@ -125,21 +130,25 @@ class Database:
         with ExitStack() as cleanup:
             cleanup.callback(self.connection.close)
             write_version = _read_write_version(path)  # Must precede the first statement's lock.
-            self._configure(durability)
+            self._configure()
             _, frames, _ = self.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
             self.has_lost_wal_tail = frames >= 0 and has_unreplayed_commits(self.wal_path, frames)
             """Whether the WAL was corrupt, so that SQLite replayed only part of it."""
             self.format: int = self.execute("PRAGMA user_version").fetchone()[0]
             self._validate_or_create(formats, write_version)
+            self.execute("PRAGMA synchronous = NORMAL")
+            # Linux reports a failed write-back to every descriptor that was open at the time, so
+            # this one also sees an error that a background sync has already received.
+            self._wal = self.wal_path.open("rb", buffering=0)
             cleanup.pop_all()
 
-    def _configure(self, durability: str) -> None:
+    def _configure(self) -> None:
         for pragma in (
             f"page_size = {PAGE_BYTES}",
             "locking_mode = EXCLUSIVE",
             "journal_mode = WAL",
-            f"synchronous = {'FULL' if durability == 'fsync' else 'NORMAL'}",
-            f"fullfsync = {int(durability == 'fsync')}",
+            f"synchronous = {'FULL' if self.syncs_commits else 'NORMAL'}",
+            f"fullfsync = {int(self.syncs_commits)}",
             "wal_autocheckpoint = 0",
             f"journal_size_limit = {WAL_BYTES_KEPT}",
             "cache_size = -4096",
@@ -194,11 +203,26 @@ class Database:
 
     @contextmanager
     def transaction(self, data_bytes: int = 0) -> Iterator[None]:
+        """Run the `with` block in a transaction that is as durable as a turn's commit."""
+        if self.syncs_commits:
+            self.execute("PRAGMA synchronous = FULL")
+        try:
+            with self.unsynced_transaction(data_bytes):
+                yield
+        finally:
+            self.execute("PRAGMA synchronous = NORMAL")
+
+    @contextmanager
+    def unsynced_transaction(self, data_bytes: int = 0) -> Iterator[None]:
         """Run the `with` block in a transaction, rolling back if the block raises."""
         with self.connection:
             self.execute("BEGIN IMMEDIATE")
             yield
         self.count_write(data_bytes)
+
+    def sync_wal(self) -> None:
+        """Make every commit so far survive a power failure. Raises `OSError`. HOT PATH."""
+        sync_data(self._wal.fileno())
 
     def checkpoint(self) -> None:
         """Copy the WAL into the database file. Raises `sqlite3.Error`."""
@@ -219,6 +243,7 @@ class Database:
 
     def close(self) -> None:
         """Checkpoint and close the database, rolling back any open transaction."""
+        self._wal.close()
         try:
             self.cursor.close()
             self.connection.close()

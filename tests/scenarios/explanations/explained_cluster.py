@@ -161,10 +161,10 @@ class ExplainedCluster(SimulatedCluster):
         super()._turn(host, arrivals)
         turn.after = self.record(host.name)
 
-    def flush(self, host: Host, node: Node, destinations_max: int | None = None) -> None:
+    def send_to_peers(self, node: Node, queues) -> None:
         if self._turns:
             turn = self._turns[-1]
-            for peer, messages in node.outbox.to_peers.items():
+            for peer, messages in queues.items():
                 for message in messages:
                     if isinstance(message, RelayedPut):
                         turn.sent += [(target, message.put) for target in (peer, *message.onward)]
@@ -172,7 +172,11 @@ class ExplainedCluster(SimulatedCluster):
                         turn.responses.append(message.reply)
                     else:
                         turn.sent.append((peer, message))
-            turn.responses += [
+        super().send_to_peers(node, queues)
+
+    def flush(self, host: Host, node: Node, destinations_max: int | None = None) -> None:
+        if self._turns:
+            self._turns[-1].responses += [
                 reply
                 for replies in node.outbox.to_clients.values()
                 for reply in replies

@@ -5,6 +5,7 @@ from kvctl_node.protocol.admin_messages import CHANGES, LOST
 from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone
 from kvctl_node.protocol.consensus_messages import MapMessage, MapNews
 from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.support.simulated_disks import power_off_without_fsync
 
 
 def declare_lost(cluster, name, via="n1"):
@@ -70,8 +71,7 @@ def test_rebuild_waits_until_its_sources_have_fenced_off_the_lost_member():
     cluster = PaxosCluster(5, quorum=QuorumConfig(5, 3, 3))
     cluster.hold(receiver="n2", kind=MapMessage)
     declare_lost(cluster, "n5")
-    cluster.hosts["n4"].boots += 1
-    cluster.kill("n4")
+    power_off_without_fsync(cluster, "n4")
     cluster.start("n4")
     cluster.run_for(5)
     assert not cluster.may_vote("n4")

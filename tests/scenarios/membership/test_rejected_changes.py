@@ -14,6 +14,7 @@ from tests.scenarios.membership.rebalance_schedules import RangeMove
 from tests.scenarios.membership.test_lost_members import declare_lost
 from tests.scenarios.membership.test_rebalance import is_stable, newest_topology
 from tests.scenarios.repair.helpers import events, inject, restart, watch, wipe
+from tests.support.simulated_disks import power_off_without_fsync
 
 
 def assert_rejected(cluster, error, problem, command, *, via="n1", **arguments):
@@ -70,8 +71,8 @@ def test_declaring_a_member_lost_is_idempotent():
 def test_change_through_a_rebuilding_node():
     cluster = PaxosCluster()
     cluster.hold(kind=MerkleQuery)
-    cluster.hosts["n1"].boots += 1
-    restart(cluster, "n1")
+    power_off_without_fsync(cluster, "n1")
+    cluster.start("n1")
     cluster.run_for(1)
     assert_rejected(cluster, UnavailableError, "still rebuilding", CHANGE, remove=["n3"])
 

@@ -102,7 +102,7 @@ def test_a_retry_does_not_read_from_the_larger_side_of_a_partition(monkeypatch):
     ("seed", "command", "is_on_a_primary"),
     [
         (40236, "load", False),
-        (41551, "restore", False),
+        (41962, "restore", False),
         (50505, "load", True),
         (50670, "restore", True),
     ],

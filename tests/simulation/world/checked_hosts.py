@@ -224,6 +224,9 @@ class CheckedHosts(SimulatedHosts):
         self.oracle.on_reply(reply)
         super().on_reply(name, reply)
 
+    def on_early_writes(self, name: str) -> None:
+        self.oracle.disks[name].publish_versions()
+
     def flush(self, host: Host, node: Node, destinations_max: int | None = None) -> None:
         times, membership = self.oracle.times, node.parts.membership
         times.on_turn(host.name, membership.clock, self.time.time_s)

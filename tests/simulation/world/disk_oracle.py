@@ -1,7 +1,8 @@
 """The checker for one disk, which tracks created, replaced, dropped and hinted versions.
 
 The oracle learns of each version in the turn that writes it, and checks the version when that turn
-commits. A version that a crash discards is treated as if it had never existed.
+commits or sends it. A version that a crash discards before then is treated as if it had never
+existed.
 """
 
 from __future__ import annotations
@@ -265,6 +266,23 @@ class DiskOracle:
         self._discarded.clear()
         self._preserved_before = len(lost_found)
 
+    def publish_versions(self) -> None:
+        """Check the turn's new versions, which can outlive the process from now on."""
+        for history, version in self._created:
+            version.durable = True
+            self._check_not_reapplied(history, version, self._world.time.time_s)
+            self._oracle.check_no_later_write_superseded(history, version)
+            version.known_attempts = frozenset(
+                dot
+                for dot in version.write.dots
+                if self._name in history.versions[dot].remembered_by
+            )
+            version.write.dots.add(version.dot)
+        for version in self._evicted:
+            version.evicted_by.add(self._name)
+        self._created.clear()
+        self._evicted.clear()
+
     def on_commit(self, records: dict[Position, Record | None]) -> None:
         """Check the turn's changes, and record them as durable."""
         if not records:
@@ -277,29 +295,16 @@ class DiskOracle:
                 stored = decode_cached(record.content)
                 self._oracle.typed_dots.on_commit(self._name, position.key, stored)
         records = {at: record for at, record in records.items() if kind_of(at.key) is Kind.PLAIN}
-        for history, version in self._created:
-            version.durable = True
-            self._check_not_reapplied(history, version, now_s)
-            self._oracle.check_no_later_write_superseded(history, version)
-            version.known_attempts = frozenset(
-                dot
-                for dot in version.write.dots
-                if self._name in history.versions[dot].remembered_by
-            )
-            version.write.dots.add(version.dot)
+        self.publish_versions()
         for history, dots in self._reaped:
             history.reaped |= dots
-        for version in self._evicted:
-            version.evicted_by.add(self._name)
         for position, record in records.items():
             if record is None:
                 self._present_since_s.pop(position.key, None)
             else:
                 self._present_since_s.setdefault(position.key, now_s)
                 self._note_holder(position.key, record, now_s)
-        self._created.clear()
         self._reaped.clear()
-        self._evicted.clear()
         self._check_hints(records)
 
     def _note_holder(self, key: bytes, record: Record, now_s: float) -> None:

@@ -120,7 +120,7 @@ class Version:
     quorum_known_s: float | None = None
     """When enough primary replicas had the request ID that every read quorum includes one."""
     durable: bool = False
-    """Whether the turn that created this version was committed."""
+    """Whether the turn that created this version was committed, or sent it to a replica."""
     replaces: Dot | None = None
     """The original dot of the same write, if this is a replacement dot."""
     overtaken: frozenset[Dot] = frozenset()

@@ -39,6 +39,9 @@ LATE_TIMEOUTS = (0.3, 0.6, 1.1, 1.5, 3.0)
 DAY_MS = 24 * 60 * 60 * 1000
 SLEEPS_MS = (300, 3_000, 20 * 60 * 1000, 2 * DAY_MS)
 """Lengths of a sleep, from less than a timeout to more than every grace period."""
+PROCESS_CRASHES = [moment for moment in CrashMoment if moment is not CrashMoment.POWER_FAILS]
+STALLED_SYNC_S = (0.02, 0.3)
+"""How long some disks stall before a power failure, so that it finds them in a sync."""
 WRITE_BACK_S = 1.0
 """How often the operating system syncs a disk."""
 OPENINGS = {"gc": Fault.CLOCK_JUMP, "streaming": Fault.WIPE}
@@ -126,7 +129,7 @@ class Nemesis:
             Fault.LOSE: self.members.force_remove,
             Fault.QUORUM: self.members.set_quorum,
             Fault.OPERATOR_INTERRUPT: self.members.interrupt,
-            Fault.POWER_FAILURE: lambda: cluster.cut_power(rng),
+            Fault.POWER_FAILURE: self._cut_power,
             Fault.FALSE_ALARM: self._raise_false_alarm,
             Fault.CLOCK_JUMP: self.jump_clocks,
         }
@@ -359,7 +362,7 @@ class Nemesis:
         if not self._running():
             return
         name = self._pick(self._running())
-        step = self._rng.choice([None, *CrashMoment])
+        step = self._rng.choice([None, *PROCESS_CRASHES])
         if step is None:
             self._cluster.kill(name)
         else:
@@ -423,8 +426,22 @@ class Nemesis:
         if not self._running():
             return
         name = self._pick(self._running())
-        self._cluster.hosts[name].boots += 1
-        self._cluster.kill(name)
+        if self._options.durability == "fsync" and self._rng.random() < 0.7:
+            self._cluster.hosts[name].crash_point = CrashMoment.POWER_FAILS
+        else:
+            self._cluster.power_off(name)
+
+    def _cut_power(self) -> None:
+        cluster, rng = self._cluster, self._rng
+        if self._options.durability == "os" or rng.random() < 0.3:
+            cluster.cut_power(rng)
+            return
+        stall_s = rng.uniform(*STALLED_SYNC_S)
+        for name in rng.sample(list(cluster.hosts), rng.randint(1, len(cluster.hosts))):
+            storage = cluster.hosts[name].storage
+            storage.commit_delay_s = stall_s
+            self._later(stall_s, partial(setattr, storage, "commit_delay_s", 0.0))
+        self._later(stall_s, partial(cluster.cut_power, rng))
 
     # ------------------------------------------------------------ Disk faults
 

@@ -123,10 +123,10 @@ class RecordingHosts(CheckedHosts):
     def cut_power(self, rng: random.Random) -> None:
         """Crash every host. A disk that tracks its unsynced commits loses any number of them."""
         self.record_step("# power failure")
-        for name in self.running():
-            self.kill(name)
         for name, host in self.hosts.items():
-            host.boots += 1
+            if host.storage.has_begun_commit and rng.random() < 0.25:
+                self.kill(name)  # The disk finished just in time.
+            self.power_off(name)
             if (images := host.storage.unsynced) and (lost := rng.randint(0, len(images))):
                 self.record_step(f"# {name} loses its last {lost} commits")
                 host.storage.restore(images[-lost])
@@ -191,7 +191,10 @@ _CRASH_FLAGS = {
     "before its commit": "--before-store",
     "ended:": "--before-store",
     "before sending": "--before-answer",
+    "before its sync": "--before-answer",
     "amid sending": "--before-answer",
+    "in its sync": "--before-answer",
+    "of a power failure": "--before-answer",
 }
 """The lab flag for each exit reason. The lab approximates a partial send by sending nothing."""
 

@@ -33,6 +33,7 @@ DEFAULTS: dict[str, Any] = {
     "known_actor_epoch": 0,
     "disk_doubt": None,
     "nonce": "nonce",
+    "killed_nonce": "nonce",
     "pid": 1,
     "founding_uuid": "founder",
 }
@@ -124,7 +125,29 @@ def test_restart_detects_stale_disk(
         later = start(storage, **then | {"known_generation": 0, "disk_doubt": None})
         assert later.actor_for(first.actor) == later.actor, "also after the next restart"
     else:
-        assert (restarted.actor_for(first.actor) != first.actor) == ("disk_doubt" in then)
+        assert (restarted.actor_for(first.actor) != first.actor) == ("boot_id" in then)
+
+
+@pytest.mark.parametrize("is_clean", [False, True], ids=["crash", "clean stop"])
+@pytest.mark.parametrize("boot_id", ["boot1", "boot2"])
+@pytest.mark.parametrize("killed_nonce", ["nonce", "earlier", None])
+def test_actors_survive_only_a_clean_stop_or_a_proven_kill(
+    storage: MemoryStorageEngine, is_clean: bool, boot_id: str, killed_nonce: str | None
+) -> None:
+    first = start(storage, durability="fsync")
+    if is_clean:
+        mark_clean_stop(storage)
+    restarted = start(storage, durability="fsync", boot_id=boot_id, killed_nonce=killed_nonce)
+    is_kept = is_clean or (boot_id, killed_nonce) == ("boot1", "nonce")
+    assert (restarted.actor_for(first.actor) == first.actor) is is_kept
+    assert (storage.metadata(REBUILDING), restarted.storage_uuid) == (None, "founder")
+
+
+def test_a_disk_does_not_claim_that_its_writes_wait_for_their_sync(
+    storage: MemoryStorageEngine,
+) -> None:
+    start(storage, durability="fsync")
+    assert storage.metadata("durability") != b"fsync"
 
 
 @pytest.mark.parametrize("recorded", ["os", ""])

@@ -11,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,12 +19,14 @@ from kvctl_node import server
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.loader import encode_config
 from kvctl_node.core.node import Node
-from kvctl_node.errors import StorageFullError
+from kvctl_node.errors import StorageError, StorageFullError
 from kvctl_node.membership.identity import ACTOR_EPOCH_GAP
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientStatus, StatusDone
+from kvctl_node.runtime.send_marker import SendMarker
 from kvctl_node.server import main
 from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.offline_identity import read_metadata
 from tests.support.waiting import DEADLINE_S
 from tests.unit.node.runtime.runtime_fixtures import (
     connect_client,
@@ -200,6 +203,23 @@ def test_each_start_exceeds_all_known_generations(
     assert epochs[0] == 1
     assert epochs[1] > 6 + ACTOR_EPOCH_GAP, "above any epoch that the disk may have lost"
     assert epochs[2] == epochs[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_killed", [False, True], ids=["failed sync", "kill"])
+def test_a_failed_sync_retires_the_actors_but_a_kill_does_not(
+    home: Home, monkeypatch: pytest.MonkeyPatch, is_killed: bool
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(Node, "start", Mock(side_effect=StorageError("cannot sync the commit log")))
+        if is_killed:
+            patch.setattr(SendMarker, "remove", Mock())  # A killed process cleans nothing up.
+        assert main(home.arguments()) == 74
+    stop_at_start(monkeypatch)
+    assert main(home.arguments()) == 0
+    metadata = read_metadata(home.node)
+    assert (int(metadata.get("least_actor_epoch", 0)) > 1) is not is_killed
+    assert not metadata.get("rebuilding")
 
 
 @pytest.mark.ci

@@ -421,9 +421,8 @@ class SteppedCluster(TracedCluster):
         """
         if self.hosts[name].node is not None:
             self.log_action(OperatorAction.KILL, name)
-            self.kill(name, "lost power")
+        self.power_off(name)
         self.log_action(OperatorAction.START, name)
-        self.hosts[name].boots += 1
         self.start(name)
 
     def cut_links(self, links: Collection[Link], kind: str = "") -> None:

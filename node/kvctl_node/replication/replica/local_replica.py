@@ -1,7 +1,7 @@
 """The node's local records: reading them, merging into them, and minting new versions.
 
 Every operation runs within one turn of the event loop. It becomes durable with that turn's commit,
-before any message that depends on it leaves the node.
+before any acknowledgment or response that depends on it leaves the node.
 """
 
 from __future__ import annotations

@@ -55,15 +55,19 @@ class HostFaults:
     """Injector of clock, disk and crash faults. Initially, no fault is active."""
 
     def __init__(
-        self, clock: SystemClock, disk_free_bytes: Callable[[], int], steps: Sequence[str]
+        self,
+        clock: SystemClock,
+        disk_free_bytes: Callable[[], int],
+        steps: Sequence[str],
+        sync_step: str,
     ) -> None:
         """Create the injector.
 
-        `steps` lists the storage engine's crash points. The first one marks the start of a commit.
+        `steps` lists the storage engine's crash points. A slow disk stalls at `sync_step`.
         """
         self._clock = clock
         self._disk_free_bytes = disk_free_bytes
-        self._steps = steps
+        self._steps, self._sync_step = steps, sync_step
         self._injected: Sequence[ActiveFault] = ()
         self._transient = _as_active(MachineFault())
         """The clock and disk effects of the last `machine_fault` command."""
@@ -119,10 +123,10 @@ class HostFaults:
         return self._clock.now().wall_ms - self._clock.ahead_ms
 
     def on_step(self, point: str) -> None:
-        """Kill the process or delay the commit if a fault targets this step. HOT PATH."""
+        """Kill the process or delay the sync if a fault targets this step. HOT PATH."""
         if point == self._dies_at:
             os.kill(os.getpid(), signal.SIGKILL)
-        if self._slow and point == self._steps[0]:
+        if self._slow and point == self._sync_step:
             turn = self.current_turn()
             slow = [active for active in self._slow if (active.fault.id, turn) != self._exempt]
             for active in slow:

@@ -12,7 +12,7 @@ Both ROUTERs listen on a TCP port and on a Unix socket (`unix_sockets`).
 Invariants:
 
 * Nothing blocks. A frame that cannot be queued immediately is dropped and counted.
-* Each destination gets at most one frame per turn, unless the messages are too large for one.
+* Each call to send gives a destination one frame, unless the messages are too large for one.
 * A turn reads a bounded number of frames and bytes.
 * A peer frame is accepted only if its sender owns the key that authenticated the connection.
 * Injected faults (`link_faults`, `client_links`) cost only flag checks when inactive.
@@ -214,10 +214,7 @@ class ZmqTransport:
     def send(self, outbox: Outbox) -> None:
         """Send all messages in the outbox. The caller must have committed the turn first."""
         if outbox.to_peers:
-            make_frame = partial(
-                PeerFrame, self.name, outbox.ring_epoch, clock=outbox.event_clock.encoded
-            )
-            self._send_to_peers(outbox.to_peers, make_frame)
+            self.send_to_peers(outbox.to_peers, outbox)
         for client, replies in outbox.to_clients.items():
             if self.faults.affects_clients:
                 replies = self._client_links.filter_replies(client, replies)  # noqa: PLW2901
@@ -226,10 +223,11 @@ class ZmqTransport:
                     continue
             self._send_to_client(client, replies)
 
-    def _send_to_peers(
-        self, to_peers: Mapping[str, list[PeerMessage]], make_frame: _FrameFactory
-    ) -> None:
-        """Send messages to each peer, encoding consecutive identical lists only once."""
+    def send_to_peers(self, to_peers: Mapping[str, list[PeerMessage]], outbox: Outbox) -> None:
+        """Send messages from `outbox` to peers, encoding consecutive identical lists only once."""
+        make_frame = partial(
+            PeerFrame, self.name, outbox.ring_epoch, clock=outbox.event_clock.encoded
+        )
         links, traffic = self.links.by_peer, self.peer_traffic
         last_encoded: list[PeerMessage] = []
         frames: list[tuple[list[PeerMessage], bytes]] = []

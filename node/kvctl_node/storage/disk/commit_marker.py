@@ -4,7 +4,7 @@ A node that starts on an older disk than the one it stopped with lacks writes th
 It would serve stale reads and reuse dots. The database cannot detect this: SQLite silently replays
 its write-ahead log up to the first bad frame, and a recent backup looks like a disk after a crash.
 The last commit is therefore also recorded in a small separate file, which is overwritten after
-every commit and before any of that turn's messages are sent:
+every commit has been synced, and before any of that turn's writes is acknowledged:
 
     disk.mark, 32 bytes:   magic (8)  sequence (8)  wall-clock ns (8)  unsynced (4)  CRC-32 (4)
 
@@ -40,8 +40,8 @@ power failure that removes the same commits from both the log and the marker, bu
 already triggers a rebuild (`kvctl_node.membership.identity`).
 
 While the node runs, the marker also detects that the directory has been deleted. Commits to deleted
-files are lost when the process exits, so after each commit, and before anything is sent, the node
-checks that the open marker file is still linked.
+files are lost when the process exits, so after each commit, and before anything is acknowledged,
+the node checks that the open marker file is still linked.
 """
 
 from __future__ import annotations

@@ -101,6 +101,14 @@ def sync_directory(path: Path) -> None:
             raise
 
 
+def sync_data(descriptor: int) -> None:
+    """Flush an open file's content and size, but not necessarily its timestamps. HOT PATH."""
+    if sys.platform == "darwin":
+        _sync_descriptor(descriptor)
+    else:
+        os.fdatasync(descriptor)
+
+
 def _sync_descriptor(descriptor: int) -> None:
     if sys.platform == "darwin":
         import fcntl

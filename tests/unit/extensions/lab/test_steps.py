@@ -39,7 +39,7 @@ def step_summaries(*steps: str, settings: str = "") -> list[str]:
 def test_put_is_narrated_from_request_to_quorum() -> None:
     steps = ["put cart apples --via n1", "deliver n1>n2 put", "deliver n2>n1", "deliver", "deliver"]
     assert [taken.events for taken in Run(None, steps).history] == [
-        ("n1 stored cart = apples", "n1 sent the write for cart to n2 and n3"),
+        ("n1 sent the write for cart to n2 and n3", "n1 stored cart = apples"),
         ("n2 stored cart = apples", "n2 sent n1 an acknowledgment for cart"),
         ("n1 has 2 of 2 required responses", "n1 replied to the client: OK (stored on n1 and n2)"),
         ("n3 stored cart = apples", "n3 sent n1 an acknowledgment for cart"),

@@ -44,7 +44,9 @@ write(engine, 1)
 
 
 def open_host(home: Path) -> tuple[HostFaults, SqliteStorageEngine]:
-    host = HostFaults(SystemClock(), partial(free_disk_bytes, home), tuple(CrashPoint))
+    host = HostFaults(
+        SystemClock(), partial(free_disk_bytes, home), tuple(CrashPoint), CrashPoint.SYNC_STARTED
+    )
     engine = SqliteStorageEngine.open(
         home,
         StorageConfig(),
@@ -105,7 +107,7 @@ def test_slow_and_full_disk_faults_count_hits_until_cleared(tmp_path: Path) -> N
     ],
 )
 def test_end_of_a_slow_disk_forces_a_commit(before, after, has_space, commits) -> None:
-    host = HostFaults(SystemClock(), lambda: 0, tuple(CrashPoint))
+    host = HostFaults(SystemClock(), lambda: 0, tuple(CrashPoint), CrashPoint.SYNC_STARTED)
     host.storage = Mock(**{"accepts_writes.return_value": has_space})
     for delay_ms in (before, after):
         host.on_command(MachineFault(commit_delay_ms=delay_ms), Instant(0.0, 0))
@@ -114,7 +116,9 @@ def test_end_of_a_slow_disk_forces_a_commit(before, after, has_space, commits) -
 
 def test_clock_fault_offsets_only_the_wall_clock(tmp_path: Path) -> None:
     clock = SystemClock()
-    host = HostFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))
+    host = HostFaults(
+        clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint), CrashPoint.SYNC_STARTED
+    )
     before = clock.now()
     host.on_command(MachineFault(clock_offset_ms=-10_000_000), before)
     skewed = clock.now()

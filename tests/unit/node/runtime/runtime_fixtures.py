@@ -157,9 +157,17 @@ class FakeStorage:
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
         self.fail = False
+        self.overlaps_sync = True
         self.housekeeping_waits = False
         self.meta: dict[str, bytes] = {}
         self.commit_durations_s = (0.0, 0.0)
+
+    def may_send_before_sync(self) -> bool:
+        return self.overlaps_sync
+
+    def begin_commit(self) -> int:
+        self.trace.append("begin commit")
+        return 7
 
     def commit(self) -> None:
         self.trace.append("commit")

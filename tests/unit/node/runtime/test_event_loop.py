@@ -6,6 +6,7 @@ import itertools
 import math
 import os
 import signal
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,7 +15,7 @@ from kvctl_node.ports import Arrivals, Clock, Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientRequest, Failed, QuorumSet
 from kvctl_node.protocol.events import GainStarted
-from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
+from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck, ReplicaPuts
 from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 from kvctl_node.runtime import event_loop
 from kvctl_node.runtime.event_loop import DRAIN_LINGER_S, DRAIN_MAX_S, WAIT_MAX_S, EventLoop
@@ -66,6 +67,10 @@ class FakeTransport:
         self.sent.append(dict(outbox.to_clients))
         self.sent_to_peers.append(list(outbox.to_peers))
 
+    def send_to_peers(self, to_peers: dict[str, list[object]], outbox: Outbox) -> None:
+        self.trace.append("send early")
+        self.sent_to_peers.append(list(to_peers))
+
     def snapshot(self) -> TransportSnapshot:
         return TransportSnapshot()
 
@@ -84,6 +89,7 @@ class Rig:
             self.storage,  # type: ignore[arg-type]
             self.transport,
             self.journal,
+            SimpleNamespace(write=lambda sequence: self.trace.append(f"mark {sequence}")),
             clock or ManualClock(),
         )
 
@@ -140,6 +146,35 @@ def test_failed_commit_sends_no_messages_or_events(rig: Rig) -> None:
     assert rig.journal.kinds == []
     assert not rig.node.outbox.to_clients
     assert not rig.node.outbox.events
+
+
+def queue_write_and_ack(rig: Rig) -> None:
+    rig.node.outbox.send("n2", ReplicaPutAck(1))
+    rig.node.outbox.send("n3", ReplicaPuts(2, [], 0))
+    rig.transport.requests = [(b"c", [ClientDescribe(1)])]
+
+
+def test_only_replica_writes_leave_between_the_write_and_the_sync(rig: Rig) -> None:
+    queue_write_and_ack(rig)
+    rig.loop.turn(0)
+    assert rig.trace[2:] == ["begin commit", "mark 7", "send early", "commit", "send"]
+    assert rig.transport.sent_to_peers == [["n3"], ["n2"]]
+
+
+def test_replica_writes_wait_for_the_sync_if_the_storage_says_so(rig: Rig) -> None:
+    rig.storage.overlaps_sync = False
+    queue_write_and_ack(rig)
+    rig.loop.turn(0)
+    assert rig.trace[2:] == ["commit", "send"]
+    assert rig.transport.sent_to_peers == [["n2", "n3"]]
+
+
+def test_failed_sync_sends_nothing_after_the_replica_writes(rig: Rig) -> None:
+    rig.storage.fail = True
+    queue_write_and_ack(rig)
+    with pytest.raises(StorageError):
+        rig.loop.turn(0)
+    assert (rig.transport.sent_to_peers, rig.transport.sent) == ([["n3"]], [])
 
 
 def test_storage_error_in_handler_sends_nothing(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:

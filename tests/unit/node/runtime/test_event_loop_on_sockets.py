@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from unittest.mock import Mock
 
 import pytest
 
@@ -25,7 +26,7 @@ def test_signal_stops_loop_promptly_and_cleanly(cluster: Cluster, number: signal
 
     before, storage = signal.getsignal(number), FakeStorage([])
     transport = cluster.serve("n1").transport
-    loop = EventLoop(SignalledNode([]), storage, transport, FakeEventLog([]), SystemClock())
+    loop = EventLoop(SignalledNode([]), storage, transport, FakeEventLog([]), Mock(), SystemClock())
     with StopSignal() as stop:
         loop.run(stop)
         assert stop.requested

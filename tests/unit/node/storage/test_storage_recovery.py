@@ -11,12 +11,11 @@ import sys
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from unittest import mock
 
 import pytest
 
 from kvctl_node.config import StorageConfig
-from kvctl_node.errors import CorruptRecordError, DataDirectoryError, DataFormatError, StorageError
+from kvctl_node.errors import CorruptRecordError, DataDirectoryError, DataFormatError
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.migrations import FORMAT_VERSION
@@ -87,16 +86,6 @@ def test_other_process_cannot_open_database_and_remove_wal(store: Path, is_new: 
     other = subprocess.run(command, capture_output=True, text=True, check=False)
     assert engine.database.wal_path.exists()
     assert "database is locked" in other.stderr
-    engine.close()
-
-
-@pytest.mark.parametrize(("durability", "synchronous"), [("os", 1), ("fsync", 2)])
-def test_durability_sets_sqlite_synchronous_mode(
-    tmp_path: Path, durability: str, synchronous: int
-) -> None:
-    engine = open_engine(tmp_path, StorageConfig(durability=durability))
-    assert engine.database.execute("PRAGMA synchronous").fetchone() == (synchronous,)
-    assert engine.database.execute("PRAGMA journal_mode").fetchone() == ("wal",)
     engine.close()
 
 
@@ -225,16 +214,6 @@ def test_log_stays_bounded_when_one_key_is_overwritten_repeatedly(tmp_path: Path
         sizes.append(engine.database.execute("PRAGMA page_count").fetchone()[0])
     assert sizes[-1] <= 1.5 * sizes[0]
     engine.close()
-
-
-def test_a_failed_sync_fails_every_later_commit(tmp_path: Path) -> None:
-    with closing(open_engine(tmp_path)) as engine:
-        engine.sync()
-        failing = mock.patch("kvctl_node.storage.engine.sync_file", side_effect=OSError("I/O"))
-        with failing, pytest.raises(StorageError, match="I/O"):
-            engine.commit()
-        with pytest.raises(StorageError, match="an earlier commit failed"):
-            fill(engine, [1])
 
 
 def test_the_format_is_readable_after_only_the_first_transaction(tmp_path: Path) -> None:

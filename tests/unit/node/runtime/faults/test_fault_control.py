@@ -47,7 +47,7 @@ class Rig:
         self.healed: list[str] = []
         self.faults = LinkFaults("n1", random.Random(0))
         self.clock = ManualClock()
-        self.host = HostFaults(self.clock, lambda: 1000, ["commit"])
+        self.host = HostFaults(self.clock, lambda: 1000, ["commit"], "commit")
         self.control = FaultControl(
             self.faults,
             "n1",
@@ -177,7 +177,7 @@ def test_server_loads_saved_faults_and_probes_a_link_once_it_is_healed(tmp_path:
     cluster = SimulatedCluster(2, r=1, w=1)
     node, faults = cluster.node("n1"), LinkFaults("n1", random.Random(0))
     write_fault_file(tmp_path / FAULTS_FILE, CUT)
-    host = HostFaults(ManualClock(), lambda: 1000, ["commit"])
+    host = HostFaults(ManualClock(), lambda: 1000, ["commit"], "commit")
     control = server._control_faults(node, tmp_path, faults, host)
     assert [*faults.cut_peers()] == ["n2"]
     assert cluster.command("n1", MACHINE_FAULT).hits == 0
