@@ -2,7 +2,8 @@
 
 It is separate from the nodes' event logs, whose readers expect one node's consecutive events.
 Writers lock the file to keep the sequence numbers unique, because `heal` does not hold the
-cluster's lock.
+cluster's lock. Unlike those logs, it is synced, because it must agree with the faults and the
+membership that survive a power failure.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from kvctl.errors import HomeError
 from kvctl.processes.log_tail import LogTail
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
+from kvctl_node.storage.disk import durable_file
 
 FILE_BYTES_MAX = 2 * 1024 * 1024
 
@@ -36,13 +38,15 @@ def append_events(path: Path, events: Iterable[NodeEvent], *, at_ms: int) -> Non
             for seq, event in enumerate(events, _last_seq(path) + 1)
         ]
         file.append(b"".join(event.to_line() + b"\n" for event in stamped))
+    durable_file.sync_file(path)
+    durable_file.sync_directory(path.parent)  # The file may be new.
 
 
 def erase_log(path: Path) -> None:
     """Delete the log and its rotated file. Raises `HomeError`."""
     for file in list(path.parent.glob(f"{path.name}*")):
         try:
-            file.unlink()
+            durable_file.remove_file(file)
         except OSError as error:
             raise HomeError(f"cannot erase {file}: {error.strerror}") from error
 

@@ -13,9 +13,11 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from kvctl.cluster.state.process_registry import Registry
+from kvctl.engine.operator_events import ClusterStopped
 from kvctl.errors import HomeError
 from kvctl.gateway.settings import save_settings
 from kvctl.paths import cluster_directory, make_private_directory, write_private_file
+from kvctl.processes.operator_log import append_events
 from kvctl.transfer.backup import write_backup
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.runtime.curve_keys import create_keys
@@ -45,6 +47,7 @@ CHANGES: dict[str, Callable[[Path], object]] = {
     "create keys": lambda home: create_keys(home / "keys", ["n1"]),
     "delete settings": lambda home: save_settings(home / "clusters/a/version", None),
     "delete a cluster": lambda home: cluster_directory("a", home).remove(),
+    "log an event": lambda home: append_events(home / "log.jsonl", [ClusterStopped()], at_ms=1),
     "back up": lambda home: write_backup(MagicMock(), "a", home / "backups/today", r=1),
 }
 
