@@ -469,7 +469,7 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     previous_hash: str = ""
     removed_disks: tuple[str, ...] = ()
     """The UUIDs of the disks that the topology has permanently removed."""
-    disregarded: bool = msgspec.field(default=False, name="overruled")
+    disregarded: bool = False
     """Whether the topology disregards records that this node may have accepted as a member."""
     joined_epochs: dict[str, int] = {}
     """The epoch at which each member's disk was admitted."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -359,7 +358,3 @@ def test_a_failed_undo_says_how_to_finish_the_rollback(hint, parts):
         cluster.members.cancel()
     assert suggested(caught.value.hint) == ["x", "kvctl node cancel"][-parts:]
     assert (cluster.run.change, "partly" in cluster.notes[-1]) == (RECORD, True)
-
-
-def test_a_disregarded_disk_is_reported_under_the_name_that_earlier_releases_use():
-    assert msgspec.to_builtins(answer(disregarded=True))["overruled"] is True
