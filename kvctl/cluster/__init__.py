@@ -38,7 +38,7 @@ The remaining modules:
 * `faults`: injects network faults.
 * `history`: records faults, membership changes and crashes in the cluster's own log.
 * `monitoring`: health checks and wait conditions.
-* `warning_check`: repeats the checks of `status` for the dashboard.
+* `problem_check`: finds the problems of `status` from the dashboard's own poll.
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
 * `hint_states`: why a hint queue is or is not draining.
 * `slow_motion`: the lease that makes recoveries slow enough to watch.

@@ -504,9 +504,13 @@ def _gateway_diagnoses(state: LockedState) -> Iterator[Diagnosis]:
         terminate_processes(find_gateway(state.directory.path, kind))
         start_sidecar(state, kind.sidecar)
 
-    for kind, message in failing_gateways(state.directory).items():
+    for kind, problem in failing_gateways(state.directory).items():
         yield Diagnosis(
-            "failing_gateway", state.config.name, message, "restart it", partial(restart, kind)
+            "failing_gateway",
+            state.config.name,
+            problem.summary,
+            "restart it",
+            partial(restart, kind),
         )
 
 

@@ -10,7 +10,7 @@ so any number of engines and processes can manage the same cluster.
 
 from __future__ import annotations
 
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from kvctl.engine.base import Engine
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from kvctl.cluster.membership.manager import Members
     from kvctl.cluster.monitoring.admin_client import AdminClient
     from kvctl.cluster.monitoring.inspector import Inspector
+    from kvctl.cluster.monitoring.status import Poll
     from kvctl.cluster.repair import Replicas
     from kvctl.cluster.state.locked_state import LockedState
     from kvctl.engine.base import EngineOptions
@@ -146,15 +147,22 @@ class BuiltinEngine(Engine):
     # ------------------------------------------------------------------ inspection
 
     def status(self, *, timeout_s: float) -> ClusterStatus:
+        from kvctl.cluster.monitoring.poll import poll_nodes
+
+        return self.status_from(partial(poll_nodes, timeout_s=timeout_s))
+
+    def status_from(self, poll: Poll) -> ClusterStatus:
+        """Return the status, with the nodes' replies that `poll` provides."""
         from kvctl.cluster.history.crashes import catch_up
         from kvctl.cluster.lifecycle.sidecars import missing_sidecars
-        from kvctl.cluster.monitoring.status import run_health_check
+        from kvctl.cluster.monitoring.status import dead_sidecar, run_health_check
 
         state = self._read_state()
-        status = run_health_check(state.directory, state.config, state.run, timeout_s=timeout_s)
+        status = run_health_check(state.directory, state.config, state.run, poll)
         if any(node.pid is None for node in status.nodes):
             catch_up(state.directory)
         missing = missing_sidecars(state) if status.runs else []
+        status = status.with_problems(*map(dead_sidecar, missing))
         return status.with_details(self._network().persisted_faults(), tuple(missing))
 
     def ring(self, *, timeout_s: float) -> Ring:

@@ -7,24 +7,31 @@ selects the right cluster or does not run.
 No `-c` can select a simulated, recorded or temporary cluster. A command for one of these would
 reach the user's own cluster, so none is displayed.
 
-Every `kvctl` command in backticks counts as advice, whatever words surround it. A message that only
-mentions a command writes it without the word `kvctl`, as in "paused by `hints hold`".
+A `Remedy` has its commands as words. Other advice is text, such as a node's hint, a log line or a
+sentence in a recording. There, every `kvctl` command in backticks counts as advice, whatever words
+surround it. A message that only mentions a command writes it without the word `kvctl`, as in
+"paused by `hints hold`".
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, QUOTED, cluster_arguments, command_line
+from kvctl.engine.problems import Problem, join_clauses
+from kvctl.text.command_hints import (
+    QUOTED,
+    STANDALONE_COMMANDS,
+    Remedy,
+    cluster_arguments,
+    command_line,
+)
 from kvctl.text.escaping import shell_join
 from kvctl.text.wrap import wrap_command
 
 CODE_SPAN = rf"`(?:{QUOTED}|[^`])*+`"
 """Pattern for text in backticks. A quoted key in it may contain more backticks."""
-_STANDALONE_COMMANDS = (CLUSTERLESS_COMMANDS | {"lab", "--help", "--version"}) - {"doctor"}
-"""The commands that touch no existing cluster. `doctor` examines all of them."""
 
 # Each pattern also matches quoted strings, in order to skip a key that looks like a command.
 _SPAN = re.compile(rf"{QUOTED}|(?P<code>{CODE_SPAN})")
@@ -32,8 +39,6 @@ _INVOCATION = re.compile(
     rf"{QUOTED}|(?:(?<=[`(])|(?<=[&|;] ))kvctl (?=(?P<name>[\w-]++)(?! --target ))"
 )
 _CLAUSE = re.compile(rf" \(see {CODE_SPAN}\)|(?:; )?(?:{QUOTED}|{CODE_SPAN}|(?!; | \(see `).)+|.")
-_CAUSE_OF_DEATH = "`kvctl kill`"
-"""How `kvctl status` explains a dead node. Without a node's name, this command does not run."""
 
 
 class ShellCommands(NamedTuple):
@@ -56,11 +61,17 @@ class ShellCommands(NamedTuple):
             return wrap_command(words, self.cluster, width=width)
         return [f":{shell_join(*words)}"] if command_line(words) else []
 
-    def advice(self, text: str) -> str:
-        """Add `-c` to each command in backticks, or else drop the clause that recommends it.
+    def describe(self, problems: Iterable[Problem]) -> str:
+        """Return one line with the problems, and with the remedies that can be followed."""
+        return join_clauses(problem.format(self.advice) for problem in problems)
+
+    def advice(self, text: str | Remedy) -> str:
+        """Add `-c` to each command, or else drop the clause that recommends it.
 
         Any stored data in `text` must be quoted.
         """
+        if isinstance(text, Remedy):
+            return text.for_cluster(self.cluster)
         if "kvctl " not in text or self.cluster == "":
             return text
         if self.cluster is None:
@@ -69,11 +80,11 @@ class ShellCommands(NamedTuple):
         prefix = shell_join("kvctl", *cluster_arguments(self.cluster))
 
         def add_option(invocation: re.Match[str]) -> str:
-            is_complete = invocation["name"] in (None, "-c", "doctor", *_STANDALONE_COMMANDS)
+            is_complete = invocation["name"] in (None, "-c", "doctor", *STANDALONE_COMMANDS)
             return invocation[0] if is_complete else f"{prefix} "
 
         def rewrite(span: re.Match[str]) -> str:
-            return _INVOCATION.sub(add_option, span[0]) if _is_runnable(span) else span[0]
+            return _INVOCATION.sub(add_option, span[0]) if span["code"] else span[0]
 
         return _SPAN.sub(rewrite, text)
 
@@ -91,13 +102,10 @@ def as_mentions(text: str) -> str:
     return _SPAN.sub(shorten, text)
 
 
-def _is_runnable(span: re.Match[str]) -> bool:
-    return span["code"] not in (None, _CAUSE_OF_DEATH)
-
-
 def _needs_cluster(text: str) -> bool:
     return any(
-        invocation["name"] not in (None, *_STANDALONE_COMMANDS)
-        for span in filter(_is_runnable, _SPAN.finditer(text))
+        invocation["name"] not in (None, *STANDALONE_COMMANDS)
+        for span in _SPAN.finditer(text)
+        if span["code"]
         for invocation in _INVOCATION.finditer(span[0])
     )

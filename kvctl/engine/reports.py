@@ -6,11 +6,14 @@ liveness views of each other are shown by `kvctl gossip` instead.
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import msgspec
 
+from kvctl.engine.problems import Problem, in_display_order, join_clauses
 from kvctl.schemas.cluster import NodeDocument, StatusDocument, UnavailableKeyspace, UpDocument
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.protocol.admin_messages import ComparisonRow
+from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
 
@@ -25,9 +28,20 @@ DEAD = "dead"
 JOINING = "joining"
 LEAVING = "leaving"
 NODE_STATES = (UP, UNRESPONSIVE, PAUSED, STOPPED, DEAD, JOINING, LEAVING)
+RESPONDING_STATES = (UP, JOINING, LEAVING)
 
 Rows = dict[tuple[str, str], ComparisonRow]
 """The progress of a repair, for each pair of nodes."""
+
+
+class NodeReply(NamedTuple):
+    """A built-in node's reply to a poll."""
+
+    snapshot: NodeSnapshot
+    topology: ChangesAnswer | None = None
+    """The node's topology, or None if it did not report one."""
+    transport: str = ""
+    """`unix` or `tcp`, or "" if that is unknown."""
 
 
 class NodeStatus(NodeDocument, frozen=True, kw_only=True):
@@ -37,6 +51,16 @@ class NodeStatus(NodeDocument, frozen=True, kw_only=True):
     """The status that the node reported, or None if it did not respond."""
     marks_down: tuple[str, ...] = ()
     """On Cassandra, the members that this node's gossip has marked down."""
+    _found: tuple[Problem, ...] = ()
+
+    def found(self) -> tuple[Problem, ...]:
+        """Return the problems that `reason` describes."""
+        return self._found
+
+    def with_problems(self, *problems: Problem, keep: bool = True) -> NodeStatus:
+        """Return a copy with more problems, or with only these unless `keep` is set."""
+        found = in_display_order((*self._found, *problems) if keep else problems)
+        return msgspec.structs.replace(self, _found=found, reason=join_clauses(found))
 
 
 def responding_state(snapshot: NodeSnapshot) -> str:
@@ -50,9 +74,7 @@ def build_node_status(
     snapshot: NodeSnapshot | None = None,
     *,
     default_share: float = 0.0,
-    pid: int | None = None,
     endpoint: str = "",
-    reason: str = "",
     transport: str = "",
 ) -> NodeStatus:
     """Return the status of a real or simulated node.
@@ -63,7 +85,7 @@ def build_node_status(
         id=spec.name,
         node=spec.name,
         state=state,
-        pid=pid,
+        pid=None,
         endpoint=endpoint,
         zone=spec.zone,
         dc=spec.dc,
@@ -72,7 +94,6 @@ def build_node_status(
         keys=snapshot.keys if snapshot else None,
         hints=snapshot.hints if snapshot else None,
         conflicts=snapshot.conflicts if snapshot else None,
-        reason=reason,
         transport=transport,
         snapshot=snapshot,
     )
@@ -84,6 +105,19 @@ class ClusterStatus(StatusDocument, kw_only=True):
     nodes: tuple[NodeStatus, ...]
     in_force: tuple[LinkFault, ...] = ()
     """The active faults, read from the nodes' files. Their hit counts may be stale."""
+    _found: tuple[Problem, ...] = ()
+
+    def found(self) -> tuple[Problem, ...]:
+        """Return the problems that are not about one node."""
+        return self._found
+
+    def all_problems(self) -> list[Problem]:
+        """Return the problems of each node, and then the others."""
+        return [*(problem for node in self.nodes for problem in node.found()), *self._found]
+
+    def with_problems(self, *problems: Problem) -> ClusterStatus:
+        """Return a copy with more problems that are not about one node."""
+        return msgspec.structs.replace(self, _found=in_display_order((*self._found, *problems)))
 
     def with_details(
         self, faults: tuple[LinkFault, ...], missing: tuple[str, ...]

@@ -1,9 +1,10 @@
 """The one assessment of a cluster, behind `status`, `hints`, `/health`, errors and the dashboard.
 
-A caller polls the nodes in its own way, collects the results as `Evidence`, and passes that to
-`assess`. Nothing here performs I/O, and no caller draws conclusions of its own from a snapshot.
+`build_evidence` collects the results of a poll as `Evidence`, from which `assess` draws the
+conclusions. Nothing here performs I/O, and no caller draws conclusions of its own from a snapshot.
 
 * `evidence`: the nodes' states and snapshots, the active faults, and the layout of the ring.
+* `node_problems`: the problems that a node reports in its snapshot.
 * `assessment`: the `assess` function and its result.
 * `checks`: why `status --check` and `--check-quorum` fail, and what clients can still do.
 * `status_report`: the evidence in a `ClusterStatus`, and the assessment as part of that report.

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from kvctl.engine.problems import ProblemKind, Severity, with_subject
 from kvctl.engine.reports import UP
 from kvctl.health.assessment import Assessment
 from kvctl.health.availability import (
@@ -49,9 +50,7 @@ class QuorumHealth(NamedTuple):
 
 def find_problems(assessment: Assessment) -> list[str]:
     """Return a clause for each reason why `--check` fails, other than a missing quorum."""
-    evidence, problems = assessment.evidence, _describe_failed_nodes(assessment)
-    if evidence.is_split:
-        problems.append("the membership is split")
+    evidence, problems = assessment.evidence, _describe_failures(assessment)
     if assessment.links.lasting:
         problems.append(summarize_links(evidence.snapshots, assessment.links.lasting))
     return problems + _describe_client_links(assessment.impairments)
@@ -61,15 +60,18 @@ def find_symptoms(assessment: Assessment) -> list[str]:
     """Return a clause for each failed or late node or link, as possible causes of an error."""
     evidence, links = assessment.evidence, assessment.links.unreachable
     return [
-        *_describe_failed_nodes(assessment),
+        *_describe_failures(assessment),
         *([summarize_links(evidence.snapshots, links)] if links else []),
         *_describe_client_links(assessment.impairments),
         *describe_lateness(assessment.lateness, len(evidence.states)),
     ]
 
 
-def _describe_failed_nodes(assessment: Assessment) -> list[str]:
-    """Return a clause for each group of nodes that are not up, or that reject requests."""
+def _describe_failures(assessment: Assessment) -> list[str]:
+    """Return a clause for each group of nodes that are not up or that reject requests.
+
+    A problem of the severity `FAILURE` gets a clause too, unless its node is in such a group.
+    """
     evidence, impairments = assessment.evidence, assessment.impairments
     by_state: defaultdict[str, list[str]] = defaultdict(list)
     for name, state in evidence.states.items():
@@ -81,7 +83,15 @@ def _describe_failed_nodes(assessment: Assessment) -> list[str]:
             by_state["rejecting requests"].append(name)
         elif name in impairments.read_only:
             by_state["rejecting writes"].append(name)
-    return [describe_state(names, state) for state, names in by_state.items()]
+    grouped = {name for names in by_state.values() for name in names}
+    return [
+        *(describe_state(names, state) for state, names in by_state.items()),
+        *(
+            with_subject(problem.node, problem.summary)
+            for problem in evidence.problems
+            if problem.severity is Severity.FAILURE and problem.node not in grouped
+        ),
+    ]
 
 
 def is_impaired(assessment: Assessment) -> bool:
@@ -118,11 +128,12 @@ def check_quorums(assessment: Assessment) -> QuorumHealth:
         1 - lost / outlook.partitions for lost in (outlook.no_read, outlook.no_write)
     )
     caveats = assessment.caveats
+    is_split = any(problem.kind is ProblemKind.SPLIT for problem in evidence.problems)
     summary = _describe_losses(model, predicted_keys(prefixes), is_exact=not caveats)
     if caveats and (readable or writable):
         bound = f"{summary}; more requests may fail" if summary else "requests may fail"
         summary = with_reasons(bound, caveats)
-    elif not (summary or problems or evidence.is_split):
+    elif not (summary or problems or is_split):
         summary = "all keys are available"
     return QuorumHealth(tuple(problems), (readable, writable), summary)
 
@@ -131,9 +142,8 @@ def _missing_quorums(model: RequestModel, prefixes: tuple[str, ...]) -> list[str
     """Return a sentence for each missing kind of quorum, and for client links that hide others."""
     state = model.impairments
     faults = tuple(structs.replace(fault, links=fault.node_links) for fault in state.faults)
-    failing = _count_failing_ranges(
-        model._replace(impairments=replace(state, faults=faults)), prefixes
-    )
+    between_nodes = replace(state, faults=faults)
+    failing = _count_failing_ranges(model._replace(impairments=between_nodes), prefixes)
     problems = [
         f"no {needed} in {format_share(count, model.ring.partitions)} of the token ranges"
         for needed, count in failing.items()
@@ -145,7 +155,7 @@ def _missing_quorums(model: RequestModel, prefixes: tuple[str, ...]) -> list[str
 
 
 def _describe_client_links(state: Impairments) -> list[str]:
-    """Return a sentence about the client links that are cut, and one about those that are slow."""
+    """Return a sentence each about the client links that are cut, too slow or unresponsive."""
     round_trips_ms = {name: state.delay_ms("", CLIENT, name, CLIENT) for name in state.serving}
     sentences = []
     if cut := [name for name, ms in round_trips_ms.items() if ms == math.inf]:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from kvctl.engine.problems import Problem
+from kvctl.engine.reports import RESPONDING_STATES
 from kvctl.health.multi_dc_quorum import with_data_centers
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
@@ -49,7 +51,27 @@ class Evidence(NamedTuple):
     """None if the ring is unknown, in which case no availability is predicted."""
     earlier_snapshots: Mapping[str, NodeSnapshot] = {}
     """The last snapshot of each other node, if the caller has polled it before."""
-    is_split: bool = False
-    """Whether the nodes' topologies contradict each other."""
+    problems: tuple[Problem, ...] = ()
+    """The problems that the health check has found."""
     planned_faults: tuple[LinkFault, ...] = ()
     """For a preview, the faults to assess as if the nodes had already adapted to them."""
+
+
+def build_evidence(
+    nodes: Iterable[tuple[str, str, NodeSnapshot | None]],
+    replica_timeout_ms: int,
+    faults: Iterable[LinkFault],
+    layout: Layout | None,
+    problems: Iterable[Problem],
+) -> Evidence:
+    """Return the evidence of a poll, given each node's name, state and latest snapshot."""
+    states: dict[str, str] = {}
+    current: dict[str, NodeSnapshot] = {}
+    earlier: dict[str, NodeSnapshot] = {}
+    for name, state, snapshot in nodes:
+        states[name] = state
+        if snapshot is not None:
+            (current if state in RESPONDING_STATES else earlier)[name] = snapshot
+    return Evidence(
+        states, current, replica_timeout_ms, tuple(faults), layout, earlier, tuple(problems)
+    )

@@ -5,17 +5,10 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from kvctl.engine.reports import (
-    JOINING,
-    LEAVING,
-    UP,
-    ClusterStatus,
-    NodeStatus,
-    describe_unavailable,
-)
+from kvctl.engine.reports import ClusterStatus, NodeStatus, describe_unavailable
 from kvctl.health.assessment import Assessment, assess
 from kvctl.health.checks import QuorumHealth, find_problems
-from kvctl.health.evidence import Evidence, Layout
+from kvctl.health.evidence import Layout, build_evidence
 from kvctl.schemas.cluster import AvailabilityDocument, FailedAttemptsDocument, LateLinkDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
@@ -23,23 +16,23 @@ from kvctl_node.topology.active_ring import ActiveRing
 
 
 def assess_status(
-    status: ClusterStatus, config: ClusterConfig, ring: ActiveRing | None = None
+    status: ClusterStatus,
+    config: ClusterConfig,
+    ring: ActiveRing | None = None,
 ) -> Assessment:
     """Assess the nodes in an engine's report. Without the `ring`, no availability is predicted."""
-    responding = (node for node in status.nodes if node.state in (UP, JOINING, LEAVING))
-    return assess(
-        Evidence(
-            {node.id: node.state for node in status.nodes},
-            {node.id: node.snapshot or _gossip_snapshot(node) for node in responding},
-            config.timing.replica_timeout_ms,
-            status.in_force,
-            None if ring is None else Layout.from_config(config, status.quorum, ring),
-            is_split=bool(status.split),
-        )
+    evidence = build_evidence(
+        ((node.id, node.state, node.snapshot or _gossip_snapshot(node)) for node in status.nodes),
+        config.timing.replica_timeout_ms,
+        status.in_force,
+        None if ring is None else Layout.from_config(config, status.quorum, ring),
+        status.all_problems(),
     )
+    return assess(evidence)
 
 
 def _gossip_snapshot(node: NodeStatus) -> NodeSnapshot:
+    """Return the substitute for the snapshot of a node that has none, as on Cassandra."""
     return NodeSnapshot(members=dict.fromkeys(node.marks_down, MemberBelief(state="down")))
 
 

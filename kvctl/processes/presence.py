@@ -15,6 +15,7 @@ from pathlib import Path
 
 import psutil
 
+from kvctl.engine.problems import ProblemKind
 from kvctl.errors import RunningElsewhereError
 from kvctl.paths.descriptors import open_descriptors
 from kvctl.paths.lock import is_held
@@ -22,7 +23,6 @@ from kvctl.processes.discovery import command_lines
 from kvctl.processes.polling import poll
 from kvctl.text.node_names import summarize_list
 
-ELSEWHERE = "running in another PID namespace, such as a container or its host"
 REPORT_AFTER_S = 0.02
 """How long a lock must stay held without a visible holder before a hidden process is reported.
 
@@ -84,6 +84,6 @@ def reject_hidden(cluster: str, hidden: Collection[str]) -> None:
     """Raise `RunningElsewhereError` if the cluster has any hidden processes."""
     if hidden:
         raise RunningElsewhereError(
-            f"cluster {cluster!r} is {ELSEWHERE} ({summarize_list(hidden)})",
+            f"cluster {cluster!r} is {ProblemKind.ELSEWHERE.summary} ({summarize_list(hidden)})",
             hint="run this command where the cluster was started; nothing was changed",
         )

@@ -16,6 +16,8 @@ CLUSTERLESS_COMMANDS = frozenset(
     {"ls", "doctor", "demo", "run", "completion", "help", "version", "schema"}
 )
 """Commands that do not target a single cluster, or that create their own."""
+STANDALONE_COMMANDS = (CLUSTERLESS_COMMANDS | {"lab", "--help", "--version"}) - {"doctor"}
+"""The commands that touch no existing cluster. `doctor` examines all of them."""
 
 NO_WILDCARDS = "wildcards are not supported: `*` in a prefix matches only itself"
 """The error in front of a suggestion to list keys by a literal prefix."""
@@ -57,6 +59,33 @@ def command_line(words: Sequence[str], cluster: str = "") -> str:
     if not words or any("\0" in word for word in words):
         return ""
     return shell_join("kvctl", *cluster_arguments(cluster), *words)
+
+
+class Remedy:
+    """Advice to run `kvctl` commands, each of which stays a list of words until it is displayed.
+
+    `wording` has a `{}` for each command, as in `Remedy("run {} to start it", ("start", "n1"))`.
+    """
+
+    def __init__(self, wording: str, *commands: Sequence[str]) -> None:
+        self.wording, self.commands = wording, commands
+
+    def for_cluster(self, cluster: str | None) -> str:
+        """Return the advice, with `-c CLUSTER` in each command that targets a cluster.
+
+        Pass "" to omit that option. Pass None if no shell can reach the cluster, in which case the
+        result is "" unless the advice can be followed anyway.
+        """
+        if cluster is None and any(words[0] not in STANDALONE_COMMANDS for words in self.commands):
+            return ""
+        lines = (
+            command_line(words, "" if words[0] in CLUSTERLESS_COMMANDS else cluster or "")
+            for words in self.commands
+        )
+        return self.wording.format(*(f"`{line}`" for line in lines))
+
+    def __str__(self) -> str:
+        return self.for_cluster("")
 
 
 def cluster_arguments(cluster: str) -> tuple[str, ...]:

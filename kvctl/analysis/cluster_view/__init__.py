@@ -2,6 +2,7 @@
 
 * `snapshot`: the view.
 * `observation`: the values that a feed delivers.
+* `recorded_warnings`: reads the sentences that old recordings have instead of problems.
 * `reducer`: computes the next view from a view and an observation.
 * `load_samples`: the requests that a node answered between two polls.
 * `client_runs`: the requests that kvctl's own clients have reported.

@@ -16,10 +16,11 @@ from typing import Any
 
 import msgspec
 
+from kvctl.analysis.cluster_view.recorded_warnings import RecordedWarning
 from kvctl.analysis.keys.write_clock import WriteClock
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.event_parsing import convert_event
-from kvctl.engine.status_warnings import StatusWarning
+from kvctl.engine.problems import Problem
 from kvctl.processes.client_load import ClientLoad
 from kvctl.schemas.cluster import Placement
 from kvctl_node.config.sections import TimingConfig
@@ -52,7 +53,7 @@ class DeclaredNode(Placement, frozen=True):
 
 
 class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
-    """The cluster's identity, nodes, ring, quorum settings and warnings."""
+    """The cluster's identity, nodes, ring, quorum settings and problems."""
 
     at_ms: int
     cluster: str
@@ -71,11 +72,13 @@ class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
     """How many times the feed has seen `kvctl reset --purge`, which keeps the cluster's ID."""
     linearizable: tuple[str, ...] = ()
     """The prefixes of the linearizable keys."""
-    warnings: tuple[StatusWarning, ...] = ()
-    """The warnings of the latest health check."""
+    warnings: tuple[RecordedWarning, ...] = ()
+    """In an old recording, the sentences that take the place of `problems`."""
     is_ring_placeholder: bool = False
     """Whether `ring` was computed from a configuration that no longer determines it."""
     allow_stale: bool = False
+    problems: tuple[Problem, ...] = ()
+    """The problems that the latest health check found."""
 
 
 class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):

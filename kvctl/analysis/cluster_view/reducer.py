@@ -99,7 +99,10 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
         replica_timeout_ms=cluster.replica_timeout_ms,
         linearizable=cluster.linearizable,
         allow_stale=cluster.allow_stale,
-        reported_warnings=cluster.warnings,
+        reported_warnings=(
+            *cluster.problems,
+            *(problem for warning in cluster.warnings for problem in warning.problems()),
+        ),
     )
 
 

@@ -7,6 +7,7 @@ from itertools import chain
 from typing import Literal, NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.engine.problems import Severity, join_clauses, with_subject
 from kvctl.health.availability import Ranges, describe_availability, predicted_keys
 from kvctl.health.caveats import fault_caveats
 from kvctl.health.links import describe_unreachable_links
@@ -18,7 +19,7 @@ from kvctl.text.plural import pluralize
 ROUTINE_STATES = ("rebuilding", "joining", "leaving")
 """The states of a responding node that end without the user's intervention."""
 _CLUSTER = ""
-"""The name under which a view lists the warnings that concern no particular node."""
+"""The name under which a view lists the problems that concern no particular node."""
 _PARTITION = "network partition"
 
 
@@ -44,7 +45,7 @@ def verdict(view: ClusterView, sides: Mapping[str, Ranges]) -> Verdict:
     if len(sides) > 1:
         failures.append(_PARTITION)
     failures += [describe_state(names, state) for state, names in failed_states.items()]
-    failures += [_describe_warning(names, text) for text, names in warnings.items()]
+    failures += [with_subject(format_names(names), text) for text, names in warnings.items()]
 
     notices = _describe_lateness(view, except_for={*chain(*failed_states.values())})
     notices += [describe_state(names, state) for state, names in routine_states.items()]
@@ -98,8 +99,8 @@ def _versions(problems: Sequence[str], faults: Sequence[str], effects: Sequence[
     all_causes, worst_cause = ", ".join((*problems, *faults)), _summarize_causes(problems or faults)
     long_effects = effects[:3]
     short_effects = effects[2:] if len(effects) > 2 else effects
-    with_all_causes = [_join_clauses(all_causes, effect) for effect in long_effects]
-    with_worst_cause = [_join_clauses(worst_cause, effect) for effect in short_effects]
+    with_all_causes = [join_clauses((all_causes, effect)) for effect in long_effects]
+    with_worst_cause = [join_clauses((worst_cause, effect)) for effect in short_effects]
     return with_all_causes + with_worst_cause
 
 
@@ -109,10 +110,6 @@ def _summarize_causes(causes: Sequence[str]) -> str:
         return ""
     first = "partition" if causes[0] == _PARTITION else causes[0]
     return f"{first} (+{len(causes) - 1} more)" if len(causes) > 1 else first
-
-
-def _join_clauses(cause: str, effect: str) -> str:
-    return "; ".join(clause for clause in (cause, effect) if clause)
 
 
 def _state(view: ClusterView, name: str) -> str:
@@ -127,22 +124,21 @@ def _state(view: ClusterView, name: str) -> str:
 
 
 def _warning(view: ClusterView, name: str) -> str:
-    """Return the first clause of the most important warning about a node or the cluster, or "".
+    """Return the summary of the most important problem of a node or the cluster, or "".
 
-    A warning of data loss is always returned. Other warnings are skipped if they are minor, or if
-    the node's state, which the verdict also names, already describes the problem.
+    Data loss is always returned. Other problems are skipped if they are minor, or if the node's
+    state, which the verdict also names, already describes them.
     """
-    for warning in view.warnings.get(name, ()):
-        if warning.loss:
-            return f"{warning.loss.partition('; ')[0]} (see :doctor)"
+    problems = view.warnings.get(name, ())
+    for problem in problems:
+        if problem.severity is Severity.DATA_LOSS:
+            return f"{problem.summary} (see :doctor)"
     if name != _CLUSTER:
         node = view.nodes[name]
         if not node.answers or node.snapshot.state != "ok":
             return ""
-    for warning in view.warnings.get(name, ()):
-        if not warning.is_minor:
-            return warning.text.partition("; ")[0]
-    return ""
+    serious = (problem for problem in problems if problem.severity is not Severity.MINOR)
+    return next((problem.summary for problem in serious), "")
 
 
 def _group(texts: Mapping[str, str]) -> dict[str, list[str]]:
@@ -152,8 +148,3 @@ def _group(texts: Mapping[str, str]) -> dict[str, list[str]]:
         if text:
             groups.setdefault(text, []).append(name)
     return groups
-
-
-def _describe_warning(names: Sequence[str], text: str) -> str:
-    subject = format_names(names)
-    return f"{subject}: {text}" if subject else text

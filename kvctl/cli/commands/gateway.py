@@ -236,8 +236,8 @@ def _show(
         for kind, state in states.items()
     ]
     show(document, Table(("GATEWAY", "STATE", ">PORT", "AUTH"), rows))
-    for message in failing.values():
-        run.out.note(f"{message}; run `kvctl doctor --fix` to restart it")
+    for problem in failing.values():
+        run.out.note(str(problem))
     running = [state.running for state in states.values() if state.port is not None]
     return ExitCode.DONE if running and all(running) and not failing else ExitCode.NO
 

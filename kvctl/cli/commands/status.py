@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
 from typing import Annotated
 
 from msgspec.structs import replace
@@ -17,8 +16,8 @@ from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.cluster.monitoring.cluster_check import ClusterCheck, assess_cluster
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.problems import ProblemKind, Severity, with_subject
 from kvctl.engine.reports import UP, ClusterStatus, NodeStatus, describe_unavailable
-from kvctl.engine.status_warnings import merge_blocked, status_warnings
 from kvctl.errors import ExitCode
 from kvctl.health.checks import CHECK_TIMEOUT_S
 from kvctl.health.lateness import describe_lateness
@@ -92,7 +91,7 @@ def status(
         lacks_quorum = check_quorum and bool(result.quorums.problems or report.unavailable)
         if is_check and not (is_unhealthy or lacks_quorum):
             return ExitCode.DONE  # Cron would mail the notes.
-        _show_notes(run, result, failing.values())
+        _show_notes(run, result._replace(status=report.with_problems(*failing.values())))
         _show_availability(run, result, is_check=check_quorum)
         if is_unhealthy and not run.out.is_json:
             run.out.note(f"--check failed: {'; '.join(report.problems)}")
@@ -154,16 +153,30 @@ def _format_state(node: NodeStatus) -> str:
     return f"{node.state} ({node.pace})" if node.pace else node.state
 
 
-def _show_notes(run: Invocation, result: ClusterCheck, failing: Iterable[str]) -> None:
-    """Print the notes below the table. `failing` describes the broken gateways."""
+def _show_problems(run: Invocation, status: ClusterStatus) -> None:
+    """Print a line for each node with problems, and then one for each other problem.
+
+    Blocked nodes share a line, because their advice is long. Plain output has a column instead.
+    """
+    blocked: dict[str, list[str]] = {}
+    for node in status.nodes:
+        if any(problem.kind is ProblemKind.BLOCKED for problem in node.found()):
+            blocked.setdefault(node.reason, []).append(node.id)
+        elif node.reason:
+            run.out.note_if_table(with_subject(node.id, node.reason))
+    for reason, names in blocked.items():
+        run.out.note_if_table(with_subject(summarize_list(names), reason))
+    for problem in status.found():
+        is_minor = problem.severity is Severity.MINOR
+        (run.out.note_if_table if is_minor else run.out.note)(str(problem))
+
+
+def _show_notes(run: Invocation, result: ClusterCheck) -> None:
+    """Print the notes below the table."""
     status, snapshots = result.status, result.assessment.evidence.snapshots
     if status.linearizable:
         run.out.note_if_table(linearizable_note(status.linearizable))
-    for warning in merge_blocked(status, status_warnings(status, failing)):
-        if warning.node or warning.is_minor:
-            run.out.note_if_table(str(warning))
-        else:
-            run.out.note(str(warning))
+    _show_problems(run, status)
     for text in describe_lateness(result.assessment.lateness, len(status.nodes)):
         run.out.note(text)
     if status.unreachable_links and not run.out.is_json:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from kvctl.cluster.membership.progress import are_voting, best_informed, newest_response, voters
-from kvctl.text.node_names import summarize_list
+from kvctl.engine.problems import Problem, ProblemKind
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.topology.cluster_map import can_decide
 from kvctl_node.topology.transitions import outranks
@@ -28,14 +28,11 @@ def have_diverged(first: ChangesAnswer, second: ChangesAnswer) -> bool:
     older, newer = sorted((first, second), key=lambda response: response.epoch)
     if older.epoch <= 1:
         return False
-    has_hashes = bool(older.hash and newer.hash)
     if older.epoch == newer.epoch:
-        if has_hashes:
-            return older.hash != newer.hash
-        return (older.members, older.lost) != (newer.members, newer.lost)
-    if has_hashes and older.epoch + 1 == newer.epoch:
+        return older.hash != newer.hash
+    if older.epoch + 1 == newer.epoch:
         return older.hash != newer.previous_hash
-    if has_hashes and not set(older.removed_disks) <= set(newer.removed_disks):
+    if not set(older.removed_disks) <= set(newer.removed_disks):
         return True
     # A lost member can return only with a new disk UUID.
     return any(
@@ -63,9 +60,7 @@ def tie_winner(responses: Mapping[str, ChangesAnswer]) -> str:
     if not is_tied(responses):
         return ""
     candidates = [
-        name
-        for name, response in _contenders(responses).items()
-        if response.hash and is_settled(response, responses)
+        name for name, response in _contenders(responses).items() if is_settled(response, responses)
     ]
     return max(
         candidates,
@@ -101,14 +96,16 @@ def _contenders(responses: Mapping[str, ChangesAnswer]) -> dict[str, ChangesAnsw
     return {name: responses[name] for name in ranked if is_contender(responses[name])}
 
 
+def find_split(responses: Mapping[str, ChangesAnswer]) -> Problem | None:
+    """Return the split that the responses prove, if any."""
+    if not (diverged := diverged_nodes(responses)):
+        return None
+    return ProblemKind.SPLIT(nodes=tuple(diverged), newest=best_informed(responses)[0])
+
+
 def describe_split(responses: Mapping[str, ChangesAnswer]) -> str:
     """Describe the split that the responses prove, or return "" if there is none."""
-    if not (diverged := diverged_nodes(responses)):
-        return ""
-    return (
-        f"the cluster is split: the topology on {summarize_list(diverged)} conflicts with the one "
-        f"on {best_informed(responses)[0]}"
-    )
+    return split.summary if (split := find_split(responses)) else ""
 
 
 def stored_views(cluster: LockedDeployment, names: Iterable[str]) -> dict[str, ChangesAnswer]:

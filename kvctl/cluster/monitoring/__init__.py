@@ -1,6 +1,7 @@
 """Cluster monitoring based on direct observation rather than on gossip.
 
-* `status`: the health check, which examines each node's process and response.
+* `poll`: polls the nodes, and derives a status from their replies.
+* `status`: the health check, which adds what each node's process and files show.
 * `cluster_check`: adds the assessment (`kvctl.health`) to any engine's health check.
 * `gateway_health`: probes the gateways that are running.
 * `admin_connections` and `admin_client`: send requests and admin commands to nodes in parallel.

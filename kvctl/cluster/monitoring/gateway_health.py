@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from kvctl.client import Client
 from kvctl.cluster.lifecycle.sidecars import is_serving
+from kvctl.engine.problems import Problem, ProblemKind
 from kvctl.errors import ClusterUnreachableError
 from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
 from kvctl.gateway.settings import HOST
@@ -30,23 +31,21 @@ _LINE_BYTES_MAX: Final = 1024
 
 def failing_gateways(
     directory: ClusterDirectory, kinds: Iterable[GatewayKind[Any]] = GATEWAYS
-) -> dict[GatewayKind[Any], str]:
-    """Return a description of each gateway that is running but cannot serve requests."""
+) -> dict[GatewayKind[Any], Problem]:
+    """Return the problem of each gateway that is running but cannot serve requests."""
     return {
-        kind: f"the {kind.label} is running but {problem}"
-        for kind in kinds
-        if (problem := _probe(directory, kind))
+        kind: problem(gateway=kind.label) for kind in kinds if (problem := _probe(directory, kind))
     }
 
 
-def _probe(directory: ClusterDirectory, kind: GatewayKind[Any]) -> str:
-    """Return the gateway's problem, or "" if it works or is not running."""
+def _probe(directory: ClusterDirectory, kind: GatewayKind[Any]) -> ProblemKind | None:
+    """Return the gateway's problem, or None if it works or is not running."""
     settings = kind.read_settings(directory)
     if settings is None or not is_serving(directory, settings, kind):
-        return ""  # The port may belong to another program.
+        return None  # The port may belong to another program.
     plan = read_plan(directory)
     if plan.active_faults():
-        return ""
+        return None
     try:
         with socket.create_connection((HOST, settings.port), PROBE_TIMEOUT_S) as connection:
             connection.sendall(kind.probe)
@@ -55,10 +54,10 @@ def _probe(directory: ClusterDirectory, kind: GatewayKind[Any]) -> str:
     except OSError:
         first_line = b""
     if not first_line:
-        return "does not respond" if read_plan(directory) == plan else ""
+        return ProblemKind.GATEWAY_HUNG if read_plan(directory) == plan else None
     if kind.reports_no_nodes(first_line) and _any_node_responds(directory):
-        return "cannot reach any node"
-    return ""
+        return ProblemKind.GATEWAY_CUT_OFF
+    return None
 
 
 def _any_node_responds(directory: ClusterDirectory) -> bool:

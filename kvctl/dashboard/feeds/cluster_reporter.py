@@ -38,7 +38,7 @@ class ClusterReporter:
         if known is None or (known.cluster_id, known.resets) != (config.cluster_id, resets):
             self._ring = None
         else:
-            cluster = replace(cluster, warnings=known.warnings)
+            cluster = replace(cluster, problems=known.problems)
         if self._ring is not None and set(self._ring.members) <= set(config.names):
             cluster = replace(cluster, ring=self._ring.to_document(), is_ring_placeholder=False)
         self._report(sink, cluster)

@@ -5,6 +5,9 @@ a poll share one frame and one deadline. If a node does not respond, a thread lo
 The process of a responsive node is also looked up once per generation, because only its command
 line reveals its version.
 
+The problems that `kvctl status` would report come from the same replies. A thread adds what only
+the host knows, such as why a process exited and whether the gateways work.
+
 An event about a node's state triggers an immediate poll of that node. Otherwise, `polling_rate`
 sets the schedule.
 
@@ -14,7 +17,7 @@ The feed never modifies the cluster. All of its sockets are opened and closed in
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -32,6 +35,8 @@ from kvctl.dashboard.feeds.divergent_key_checks import DivergentKeyChecks
 from kvctl.dashboard.feeds.event_reader import EventReader, subscribe
 from kvctl.dashboard.feeds.poll_connection import PollConnection
 from kvctl.dashboard.feeds.polling_rate import STATE_EVENTS, PollSchedule
+from kvctl.engine.problems import Problem
+from kvctl.engine.reports import NodeReply
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl.processes.client_load import parse_rows
 from kvctl.processes.log_tail import LogTail
@@ -65,7 +70,7 @@ CONFIG_POLL_INTERVAL_S = 1.0
 DEADLINE_S = 0.7
 """How long a node has to respond before it is reported as silent."""
 FOLLOW_INTERVAL_S = 0.25
-WARNINGS_INTERVAL_S = 5.0
+PROBLEMS_INTERVAL_S = 5.0
 _TICK_S = 0.001
 """How early a timer may fire."""
 _POLLED_COMMANDS: tuple[AdminCommand[Any, Any], ...] = (
@@ -112,6 +117,8 @@ class LiveFeed:
         self._wake: dict[str, asyncio.Event] = {}
         self._last_operation: dict[str, int] = {}
         """The sequence number of the last operation that each node reported."""
+        self._replies: dict[str, NodeReply | None] = {}
+        """Each node's reply to its latest poll, or None if it did not respond."""
         self._client_load = LogTail(self.client_load_path)
         self._resets = 0
         self._roots_changed = asyncio.Event()
@@ -146,6 +153,7 @@ class LiveFeed:
         connections = [PollConnection(sockets, node) for node in config.nodes]
         subscriptions = {node.name: subscribe(sockets, node) for node in remote}
         events.follow(config.names)
+        self._replies = {}
         self._schedule = PollSchedule(self._clock(), len(config.nodes))
         self._wake = {spec.name: asyncio.Event() for spec in config.nodes}
         self._roots_changed = asyncio.Event()
@@ -155,7 +163,7 @@ class LiveFeed:
         tasks = [
             asyncio.ensure_future(self._follow_config(config, sink)),
             asyncio.ensure_future(self._follow_events(events, subscriptions, sink)),
-            asyncio.ensure_future(self._follow_warnings(sink)),
+            asyncio.ensure_future(self._follow_problems(sink)),
             asyncio.ensure_future(self._follow_client_load(sink)),
             asyncio.ensure_future(checks.run(sink, self._roots_changed)),
             asyncio.ensure_future(key_checks.run(sink)),
@@ -195,24 +203,27 @@ class LiveFeed:
         for row in parse_rows(self._client_load.new_lines()):
             sink.observe(row)
 
-    async def _follow_warnings(self, sink: Sink) -> None:
+    async def _follow_problems(self, sink: Sink) -> None:
         """Run the checks of `kvctl status` every few seconds, and when a node changes state."""
         checked_states = None
         due_ms = 0.0
         while True:
             await asyncio.sleep(2 * FOLLOW_INTERVAL_S * self._schedule.slowdown)
+            if self._replies.keys() != self._wake.keys():
+                continue  # A node that has not been polled yet would seem unresponsive.
+            replies = {name: reply for name, reply in self._replies.items() if reply}
             nodes = sink.view.nodes.values()
             states = [(node.process, node.answers, node.snapshot.state) for node in nodes]
             if states != checked_states or self._clock() >= due_ms:
-                warnings = await asyncio.to_thread(self._check_warnings)
-                self._reporter.update(sink, warnings=warnings)
+                problems = await asyncio.to_thread(self._check_problems, replies)
+                self._reporter.update(sink, problems=problems)
                 checked_states = states
-                due_ms = self._clock() + 1000 * WARNINGS_INTERVAL_S * self._schedule.slowdown
+                due_ms = self._clock() + 1000 * PROBLEMS_INTERVAL_S * self._schedule.slowdown
 
-    def _check_warnings(self) -> Sequence[object]:
-        from kvctl.cluster.warning_check import check_warnings  # noqa: PLC0415 - fast startup
+    def _check_problems(self, replies: Mapping[str, NodeReply]) -> tuple[Problem, ...]:
+        from kvctl.cluster.problem_check import check_problems  # noqa: PLC0415 - fast startup
 
-        return check_warnings(self._directory.name, self._home)
+        return check_problems(self._directory.name, self._home, replies)
 
     # ------------------------------------------------------------ polling
 
@@ -242,6 +253,7 @@ class LiveFeed:
                     # The poll may have begun before the process started or was connected, so poll
                     # again before reporting the node as silent.
                     continue
+                self._replies[name] = None
                 sink.observe(NodeSilent(self._clock(), name, *process))
             else:
                 snapshot = status.snapshot
@@ -256,6 +268,8 @@ class LiveFeed:
                 if nonce != snapshot.nonce and not is_first:  # do not delay the first frame
                     nonce = snapshot.nonce
                     version = (await asyncio.to_thread(self._look_up, name)).version
+                topology = _admin_response(replies, CHANGES)
+                self._replies[name] = NodeReply(snapshot, topology, connection.transport)
                 response = NodeResponse(now_ms, name, deadline.rtt_ms, snapshot, version=version)
                 self._report_response(sink, _with_admin_results(response, replies))
             is_first = False

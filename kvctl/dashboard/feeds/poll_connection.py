@@ -21,6 +21,11 @@ class PollConnection:
         self._sockets, self._node = sockets, node
         self._open()
 
+    @property
+    def transport(self) -> str:
+        """`unix` or `tcp`."""
+        return self._sockets.transports[self._node.name]
+
     def current_socket(self) -> zmq.asyncio.Socket:
         """Return the socket, after replacing it if its connection was refused or lost."""
         if self._monitor.poll(0):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.engine.problems import Problem, ProblemKind, Severity
 from kvctl.text.node_names import format_names
 
 
@@ -13,8 +15,10 @@ class Outage(NamedTuple):
     """The cause of an outage, and the key and the command that end it, if any do."""
 
     reason: str
+    """The state of the process, or "" if the `problems` say more."""
     key: str = ""
     verb: str = ""
+    problems: tuple[Problem, ...] = ()
 
 
 _OUTAGES = {
@@ -26,19 +30,22 @@ _OUTAGES = {
 
 
 def outage(view: ClusterView, name: str) -> Outage | None:
-    """Return a node's outage, with the reason that `kvctl status` gives, or None if it has none."""
+    """Return a node's outage, with the problems that `kvctl status` reports, or None."""
     node = view.nodes[name]
     if node.process is None or node.answers:
         return None
     known = _OUTAGES[node.process]
-    for warning in view.warnings.get(name, ()):
-        text = warning.text_without_loss  # The list of faults has a separate entry for data loss.
-        if not text:
-            continue
-        if node.process in (ProcessStatus.STOPPED, ProcessStatus.PAUSED):
-            return known._replace(reason=f"{known.reason}; {text}")
-        return Outage(text) if warning.blocks_start else known._replace(reason=text)
-    return known
+    problems = other_than_loss(view.warnings.get(name, ()))
+    if not problems or node.process in (ProcessStatus.STOPPED, ProcessStatus.PAUSED):
+        return known._replace(problems=problems)
+    if any(problem.kind is ProblemKind.CANNOT_START for problem in problems):
+        return Outage("", problems=problems)
+    return known._replace(reason="", problems=problems)
+
+
+def other_than_loss(problems: Iterable[Problem]) -> tuple[Problem, ...]:
+    """Omit any data loss, for which the list of faults has a separate entry."""
+    return tuple(problem for problem in problems if problem.severity is not Severity.DATA_LOSS)
 
 
 def is_down(view: ClusterView, name: str) -> bool:

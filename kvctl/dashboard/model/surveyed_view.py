@@ -10,7 +10,6 @@ from kvctl.analysis.cluster_view.observation import DeclaredNode, NodeResponse, 
 from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, ClusterView, NodeView
 from kvctl.engine.node_survey import NodeReport, PeerView, Survey
 from kvctl.engine.reports import DEAD, JOINING, LEAVING, PAUSED, STOPPED, UNRESPONSIVE, NodeStatus
-from kvctl.engine.status_warnings import status_warnings
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 
@@ -109,7 +108,7 @@ def with_survey(view: SurveyedView, survey: Survey, at_ms: int) -> SurveyedView:
             node.id: _node_view(node, survey, view.nodes.get(node.id), at_ms)
             for node in status.nodes
         },
-        reported_warnings=tuple(status_warnings(status)),
+        reported_warnings=tuple(status.all_problems()),
         surveys=(*view.surveys[-HISTORY_MAX:], survey),
     )
 

@@ -16,7 +16,7 @@ from textual.containers import Container
 from kvctl.analysis.cluster_view.connectivity import outage_onset
 from kvctl.analysis.cluster_view.verdict import ROUTINE_STATES
 from kvctl.analysis.timeline.fault_shapes import common_endpoints, endpoints, partition_groups
-from kvctl.dashboard.model.outages import outage
+from kvctl.dashboard.model.outages import other_than_loss, outage
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.advice_text import wrap_advice
@@ -25,6 +25,7 @@ from kvctl.dashboard.widgets.key_hints import clickable
 from kvctl.dashboard.widgets.node_rows import format_age, format_onset
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line, last_size
 from kvctl.engine.fault_text import format_effect, format_links
+from kvctl.engine.problems import Severity, join_clauses
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 
@@ -69,13 +70,14 @@ def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry
 def _losses(context: RenderContext) -> Iterator[FaultEntry]:
     """Yield each warning of data loss on its own, so that other problems cannot crowd it out."""
     nodes: dict[str, list[str]] = {}
-    for name, warnings in context.view.warnings.items():
-        for warning in warnings:
-            if loss := warning.loss:
-                nodes.setdefault(loss, []).append(name)
+    for name, problems in context.view.warnings.items():
+        for problem in problems:
+            if problem.severity is Severity.DATA_LOSS:
+                nodes.setdefault(context.shell.describe([problem]), []).append(name)
     for loss, names in nodes.items():
-        subject, text = format_names(names), Text(context.shell.advice(loss))
-        yield FaultEntry(subject, "", text, key=_DOCTOR, command=_DOCTOR, style=ALARM)
+        yield FaultEntry(
+            format_names(names), "", Text(loss), key=_DOCTOR, command=_DOCTOR, style=ALARM
+        )
 
 
 def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]:
@@ -84,7 +86,7 @@ def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]
             age = format_onset(outage_onset(context.view, name), context.now_ms)
             command = f":{found.verb} {name}" if found.verb else ""
             key, verb = (found.key, found.verb) if name == selected_node else (command, "")
-            reason = Text(context.shell.advice(found.reason))
+            reason = Text(join_clauses((found.reason, context.shell.describe(found.problems))))
             yield FaultEntry(name, age, reason, key, verb, command, ALARM)
 
 
@@ -92,13 +94,15 @@ def _warnings(context: RenderContext) -> Iterator[FaultEntry]:
     """Yield the warnings that are not about an outage, once for all the nodes that share them."""
     view = context.view
     nodes: dict[tuple[str, bool, bool], list[str]] = {}
-    for name, warnings in view.warnings.items():
+    for name, problems in view.warnings.items():
         if name in view.silent:
             continue
         is_routine = name in view.nodes and view.nodes[name].snapshot.state in ROUTINE_STATES
-        for warning in warnings:
-            if text := context.shell.advice(warning.text_without_loss):
-                nodes.setdefault((text, is_routine, warning.is_minor), []).append(name)
+        # The problems of a node share an entry, and each of the others has its own.
+        for group in [other_than_loss(problems)] if name else [(item,) for item in problems]:
+            if text := context.shell.describe(group):
+                is_minor = all(problem.severity is Severity.MINOR for problem in group)
+                nodes.setdefault((text, is_routine, is_minor), []).append(name)
     for (text, is_routine, is_minor), names in nodes.items():
         style = f"bold {WARN}" if is_routine or is_minor else ALARM
         entry = FaultEntry(format_names(names) or "!", "", Text(text), style=style)

@@ -161,7 +161,7 @@ def detail_rows(context: RenderContext, view: SurveyedView) -> list[Row]:
             Cell(status.zone) if status.zone else UNKNOWN,
             Cell(report.version) if report and report.version else UNKNOWN,
             _number(own.load_bytes if own else None, format_compact_bytes),
-            Cell(context.shell.advice(status.reason), WARN),
+            Cell(context.shell.describe(status.found()), WARN),
         )
         rows.append(_row(context, name, "", *cells))
     return rows

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.node_survey import NodeReport, RangeReplicas, Survey
+from kvctl.engine.problems import Problem, ProblemKind
 from kvctl.engine.reports import (
     JOINING,
     LEAVING,
@@ -28,7 +29,7 @@ def cluster_status(
     has_dcs = len({node.dc for node in snapshot.nodes.values()} - {None}) > 1
     nodes = []
     for name, node in snapshot.nodes.items():
-        state, reason = _state(snapshot, node)
+        state, problems = _state(snapshot, node)
         nodes.append(
             NodeStatus(
                 id=name,
@@ -43,13 +44,12 @@ def cluster_status(
                 keys=None,
                 hints=0 if node.hints == () else None,
                 conflicts=None,
-                reason=reason,
                 marks_down=tuple(
                     member
                     for member, view in (node.gossip or {}).items()
                     if view.liveness == "down"
                 ),
-            )
+            ).with_problems(*problems)
         )
     return ClusterStatus(
         cluster=config.name,
@@ -74,20 +74,20 @@ def cluster_survey(
     return Survey(snapshot.taken_at_s, status, snapshot.nodes, snapshot.ring, ranges, caveat)
 
 
-def _state(snapshot: ClusterSnapshot, node: NodeReport) -> tuple[str, str]:
-    """Return a node's state, and a description of its problem if it has one."""
+def _state(snapshot: ClusterSnapshot, node: NodeReport) -> tuple[str, list[Problem]]:
+    """Return a node's state and its problems."""
     newest = snapshot.newest_view(node.name)
     status = (newest.status if newest else None) or ""
     if status.startswith("BOOT"):
-        return JOINING, ""
+        return JOINING, []
     views = snapshot.views_of(node.name)
-    observers = [name for name, view in views.items() if view.liveness == "down"]
-    marked = f"marked down by {', '.join(observers)}" if observers else ""
+    observers = tuple(name for name, view in views.items() if view.liveness == "down")
+    marked = [ProblemKind.MARKED_DOWN(node.name, observers=observers)] if observers else []
     if node.problem is None:
         return LEAVING if status in ("LEAVING", "LEFT") else UP, marked
     if status == "shutdown":
-        return STOPPED, "announced its shutdown through gossip"
-    return UNRESPONSIVE, "; ".join(filter(None, (node.problem, marked)))
+        return STOPPED, [ProblemKind.ANNOUNCED_SHUTDOWN(node.name)]
+    return UNRESPONSIVE, [ProblemKind.CQL_FAILED(node.name, message=node.problem), *marked]
 
 
 def gossip_views(snapshot: ClusterSnapshot) -> dict[str, dict[str, BeliefDocument]]:

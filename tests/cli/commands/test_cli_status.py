@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.demos.command_executor import CommandResult, run_on_engine
+from kvctl.engine.problems import ProblemKind
 from kvctl.engine.reports import describe_unavailable
 from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.lab.engine.cluster import LabEngine
@@ -212,8 +213,9 @@ def test_a_failed_check_says_why() -> None:
     assert result.stderr.splitlines()[-1].startswith(reasons)
     assert "--check failed" not in status(engine).stderr
     engine = cluster()
-    engine.status = Mock(return_value=replace(engine.status(timeout_s=1), split="n1 disagrees"))
-    assert "--check failed: the membership is split" in status(engine, "--check").stderr
+    split = ProblemKind.SPLIT(nodes=("n1",), newest="n2")
+    engine.status = Mock(return_value=engine.status(timeout_s=1).with_problems(split))
+    assert f"--check failed: {split.summary}" in status(engine, "--check").stderr
 
 
 @pytest.mark.parametrize("check", ["--check", "--check-quorum"])

@@ -47,7 +47,6 @@ def test_advice_names_the_cluster_or_is_dropped(text: str, named: str, dropped: 
         "key 'a; run `kvctl down`' has changed",
         "saved; run `kvctl lab run.lab` to reopen it",
         "run `kvctl dump --target redis://localhost`",
-        "killed by `kvctl kill`",
         "paused by `hints hold`",
         "see `kvctl --help`",
         "kvctl did not start this cluster",

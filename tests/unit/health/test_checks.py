@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kvctl.engine.problems import ProblemKind
 from kvctl.engine.reports import ClusterStatus, build_node_status
 from kvctl.health.assessment import Assessment
 from kvctl.health.checks import QuorumHealth, check_quorums, find_problems, is_impaired
@@ -83,7 +84,8 @@ def test_stale_reads_are_reported_but_do_not_pass_the_check() -> None:
 
 def test_a_split_cluster_is_not_called_available() -> None:
     assert check(status_with()).summary == "all keys are available"
-    assert check(replace(status_with(), split="n1 and n2 disagree")).summary == ""
+    split = ProblemKind.SPLIT(nodes=("n1",), newest="n2")
+    assert check(status_with().with_problems(split)).summary == ""
 
 
 @pytest.mark.parametrize(("is_reached", "readable"), [(True, 1.0), (False, 0.5)])

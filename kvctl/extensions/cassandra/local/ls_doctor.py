@@ -14,7 +14,7 @@ from kvctl.engine.reports import ClusterSummary
 from kvctl.extensions.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
 from kvctl.extensions.cassandra.local.membership import CANCELED
 from kvctl.extensions.cassandra.local.network import ProxiedNetwork
-from kvctl.extensions.cassandra.local.node_log import larger_heap_command, ran_out_of_memory
+from kvctl.extensions.cassandra.local.node_log import larger_heap, ran_out_of_memory
 from kvctl.extensions.cassandra.local.processes import (
     PROXY,
     find_processes,
@@ -79,7 +79,7 @@ def diagnose(path: Path) -> Iterator[Diagnosis]:
                 "out_of_memory",
                 f"{name}/{node}",
                 f"{node} ran out of heap memory and exited",
-                f"run `kvctl -c {name} {larger_heap_command(cluster)}`, then "
+                f"run `kvctl -c {name} config set {larger_heap(cluster)}`, then "
                 f"`kvctl -c {name} start {node}`",
             )
 
@@ -87,9 +87,9 @@ def diagnose(path: Path) -> Iterator[Diagnosis]:
 def _diagnose_background_tasks(cluster: LocalCluster) -> Iterator[Diagnosis]:
     name, change = cluster.directory.name, cluster.state.change
     for failure in timer_failures(cluster):
-        subject = name if failure.node is None else f"{name}/{failure.node}"
-        advice = f"run `kvctl -c {name} {failure.command}`"
-        yield Diagnosis("failed_timer", subject, failure.message, advice)
+        assert failure.remedy is not None
+        subject = f"{name}/{failure.node}" if failure.node else name
+        yield Diagnosis("failed_timer", subject, failure.summary, failure.remedy.for_cluster(name))
 
     def dismiss() -> None:
         cluster.state.change = None

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from kvctl.engine.problems import Problem, ProblemKind
 from kvctl.errors import HomeError
 from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
 from kvctl.extensions.cassandra.local.settings import HEAP, heap_mb
@@ -89,24 +90,23 @@ def ran_out_of_memory(cluster: LocalCluster, name: str) -> bool:
     return "OutOfMemoryError" in "".join(failure_lines(path, 1) + last_lines(path, 3))
 
 
-def larger_heap_command(cluster: LocalCluster) -> str:
-    """Return the arguments of the kvctl command that doubles the heap."""
-    return f"config set {HEAP}={2 * heap_mb(cluster.state.settings)}"
+def larger_heap(cluster: LocalCluster) -> str:
+    """Return the argument of `kvctl config set` that doubles the heap."""
+    return f"{HEAP}={2 * heap_mb(cluster.state.settings)}"
 
 
-def cause_of_death(cluster: LocalCluster, name: str) -> str:
-    """Return why a node that was not stopped has no process, or "" after `kvctl kill`."""
+def cause_of_death(cluster: LocalCluster, name: str) -> list[Problem]:
+    """Return why a node that was not stopped has no process, or nothing after `kvctl kill`."""
     log = current_run(cluster.directory.log_path(name))
     if log.endswith(_KILL_MARK):
-        return ""
+        return []
     if ran_out_of_memory(cluster, name):
-        command = larger_heap_command(cluster)
-        return f"ran out of memory; run `kvctl {command}`, then `kvctl start {name}`"
+        return [ProblemKind.OUT_OF_MEMORY(name, larger_heap=larger_heap(cluster))]
     if fatal := _printable([line for line in log.splitlines() if _FATAL.search(line)]):
-        return f"crashed: {fatal[-1]}; see `kvctl logs {name}`"
+        return [ProblemKind.CRASHED(name, message=fatal[-1])]
     if "Announcing shutdown" in log:
-        return "shut down by a signal or command from outside kvctl"
-    return "killed from outside kvctl, possibly by the system for lack of memory"
+        return [ProblemKind.SHUT_DOWN(name)]
+    return [ProblemKind.KILLED_BY_OTHERS(name)]
 
 
 def is_serving(cluster: LocalCluster, name: str) -> bool:

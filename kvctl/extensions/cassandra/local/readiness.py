@@ -13,7 +13,7 @@ from kvctl.extensions.cassandra.local.node_log import (
     current_run,
     failure_lines,
     is_serving,
-    larger_heap_command,
+    larger_heap,
 )
 from kvctl.extensions.cassandra.local.processes import active_nodes
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
@@ -98,7 +98,7 @@ def startup_error(cluster: LocalCluster, name: str, problem: str) -> NodeStartEr
     if not lines:
         hint = "check whether the system killed it for lack of memory"
     elif "OutOfMemoryError" in quoted or "heap" in quoted:
-        hint = f"run `kvctl {larger_heap_command(cluster)}` to enlarge the heap"
+        hint = f"run `kvctl config set {larger_heap(cluster)}` to enlarge the heap"
     elif changed := ", ".join(cluster.state.settings):
         hint += f"; if a setting ({changed}) is the cause, run `kvctl config set NAME=default`"
     return NodeStartError(f"{name} {problem}: {quoted or 'its log is empty'}", hint=hint)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from kvctl.engine.problems import Problem, ProblemKind
 from kvctl.engine.reports import (
     DEAD,
     JOINING,
@@ -31,7 +32,6 @@ from kvctl.extensions.cassandra.local.tokens import configured_replication, repl
 from kvctl.extensions.cassandra.names import find_name
 from kvctl.extensions.cassandra.token_ring import KeyspacePlacement
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
-from kvctl.processes.presence import ELSEWHERE
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 
@@ -53,16 +53,14 @@ def local_status(
     for spec in config.nodes:
         node = reported.get(spec.name) or _unreachable_node(spec, share=0.0)
         if spec.name in elsewhere:
-            reason = f"{node.reason}; {ELSEWHERE}" if node.reason else ELSEWHERE
-            nodes.append(replace(node, reason=reason))
+            nodes.append(node.with_problems(ProblemKind.ELSEWHERE(node.id)))
             continue
         node = _with_process(cluster, node, processes.get(spec.name))
         if node.pid and not has_proxy:
-            node = replace(node, reason="the network proxy is not running; run `kvctl up`")
+            node = node.with_problems(ProblemKind.NO_PROXY(node.id), keep=False)
         # A failed --ttl affects every node that is still running.
-        if failure := failures.get(spec.name, failures.get(None) if node.pid else None):
-            reason = f"{failure.message}; run `kvctl {failure.command}`"
-            node = replace(node, reason="; ".join(filter(None, (node.reason, reason))))
+        if failure := failures.get(spec.name, failures.get("") if node.pid else None):
+            node = node.with_problems(replace(failure, node=node.id))
         nodes.append(node)
     status = replace(status, cluster=config.name, epoch=cluster.state.epoch, nodes=tuple(nodes))
     return status.with_details(ProxiedNetwork(cluster).faults(), ())
@@ -96,23 +94,25 @@ def _unreachable_node(spec: NodeSpec, share: float) -> NodeStatus:
         UNRESPONSIVE,
         default_share=share,
         endpoint=f"tcp://{HOST}:{spec.client_port}",
-        reason="cannot connect over CQL",
-    )
+    ).with_problems(ProblemKind.NO_CQL_CONNECTION(spec.name))
 
 
 def _with_process(
     cluster: LocalCluster, node: NodeStatus, process: ProcessIdentity | None
 ) -> NodeStatus:
+    def in_state(state: str, *problems: Problem) -> NodeStatus:
+        return replace(node, state=state).with_problems(*problems, keep=False)
+
     recorded = cluster.state.nodes[node.id]
     if process is None:
         if recorded.stopped:
-            return replace(node, state=STOPPED, reason="")
-        return replace(node, state=DEAD, reason=cause_of_death(cluster, node.id))
+            return in_state(STOPPED)
+        return in_state(DEAD, *cause_of_death(cluster, node.id))
     node = replace(node, pid=process.pid)
     if process_state(process) is ProcessState.PAUSED:
-        return replace(node, state=PAUSED, reason="")
+        return in_state(PAUSED)
     if is_serving(cluster, node.id):
         return node
     if recorded.join is JoinMode.MEMBER:
-        return replace(node, state=UNRESPONSIVE, reason="starting")
-    return replace(node, state=JOINING, reason="")
+        return in_state(UNRESPONSIVE, ProblemKind.STARTING(node.id))
+    return in_state(JOINING)

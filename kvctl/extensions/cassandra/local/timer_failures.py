@@ -7,10 +7,10 @@ covers a timer that was killed or could not take the lock, neither of which can 
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import NamedTuple
 
 import psutil
 
+from kvctl.engine.problems import Problem, ProblemKind
 from kvctl.extensions.cassandra.local.cluster_directory import LocalCluster
 from kvctl.extensions.cassandra.local.node_log import current_run
 from kvctl.extensions.cassandra.local.processes import TIMER, node_processes, with_role
@@ -23,33 +23,13 @@ _UNDONE_STATES = {RESUME: ProcessState.PAUSED, START: ProcessState.GONE}
 """The state of a node's process while each action is still needed."""
 
 
-class TimerFailure(NamedTuple):
-    """A scheduled action that will not happen."""
-
-    node: str | None
-    """The node to start or resume, or None if the action stops the cluster."""
-    action: str
-    cause: str
-
-    @property
-    def message(self) -> str:
-        """A description of the failure."""
-        option = "--ttl" if self.node is None else "--for"
-        return f"the {option} timer failed: {self.cause}"
-
-    @property
-    def command(self) -> str:
-        """The kvctl subcommand that performs the action."""
-        return self.action if self.node is None else f"{self.action} {self.node}"
-
-
 def failure_line(action_id: str, cause: str) -> str:
     """Return the line with which a timer reports an error in `tasks.log`."""
     return f"timer {action_id} failed: {escape_unprintable(cause)}"
 
 
-def timer_failures(cluster: LocalCluster) -> list[TimerFailure]:
-    """Return the cluster's failed timers."""
+def timer_failures(cluster: LocalCluster) -> list[Problem]:
+    """Return the cluster's failed timers. The one that stops the cluster has no node."""
     actions = [(name, node.scheduled) for name, node in cluster.state.nodes.items()]
     scheduled = [(name, timer) for name, timer in [*actions, (None, cluster.state.expiry)] if timer]
     if not scheduled:
@@ -64,7 +44,9 @@ def timer_failures(cluster: LocalCluster) -> list[TimerFailure]:
         return process_state(processes.get(name)) is _UNDONE_STATES.get(action)
 
     return [
-        TimerFailure(name, timer.action, _cause(cluster, timer.id))
+        (ProblemKind.FOR_TIMER_FAILED if name else ProblemKind.TTL_TIMER_FAILED)(
+            name or "", action=timer.action, cause=_cause(cluster, timer.id)
+        )
         for name, timer in scheduled
         if timer.id not in live_ids and is_needed(name, timer.action)
     ]

@@ -4,22 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from kvctl.client.async_client import AsyncClient
-from kvctl.cluster.membership.splits import diverged_nodes
 from kvctl.cluster.monitoring.admin_client import admin_request
 from kvctl.cluster.monitoring.admin_connections import PendingAdminRequest
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
-from kvctl.engine.reports import UNRESPONSIVE, responding_state
+from kvctl.cluster.monitoring.poll import polled_status
+from kvctl.engine.reports import ClusterStatus, NodeReply
 from kvctl.errors import ClusterUnreachableError
-from kvctl.health.assessment import assess
 from kvctl.health.checks import CHECK_TIMEOUT_S, check_quorums, find_problems, is_impaired
-from kvctl.health.evidence import Evidence, Layout
+from kvctl.health.status_report import assess_status
 from kvctl.schemas.http import HttpHealthDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import CHANGES, FAULTS, ChangesAnswer, NoArguments
+from kvctl_node.protocol.admin_messages import CHANGES, FAULTS, NoArguments
 from kvctl_node.protocol.client_messages import (
     AdminDone,
     ClientDescribe,
@@ -30,7 +29,7 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.link_fault import LinkFault, merge_fault_reports
-from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.topology.active_ring import ActiveRing
 
 PROMPT_S: Final = 1.0
 """The time after which the poll waits only for the nodes that their peers still reach."""
@@ -53,72 +52,55 @@ class PollingClient(AsyncClient):
             return None  # A node that is still joining can be unknown to the client.
 
 
-class _Report(NamedTuple):
-    snapshot: NodeSnapshot
-    faults: tuple[LinkFault, ...]
-    topology: ChangesAnswer | None
-
-
 async def check_health(client: PollingClient, config: ClusterConfig) -> HttpHealthDocument:
     """Poll and assess the nodes. Raises `ClusterUnreachableError` if none responds."""
-    reports = await _poll(client, config)
-    if not reports:
-        raise ClusterUnreachableError(
-            f"no node of cluster {config.name!r} responded",
-            hint=f"run `kvctl -c {config.name} status` to see the state of each node",
-        )
-    evidence = _evidence(reports, config)
-    assessment = assess(evidence)
+    status = await _poll(client, config)
+    responding = [node.id for node in status.nodes if node.snapshot]
+    assessment = assess_status(status, config)
     is_degraded = bool(find_problems(assessment))
     if not is_degraded and is_impaired(assessment):
-        layout = await _fetch_layout(client, config, next(iter(reports)))
-        assessment = assess(evidence._replace(layout=layout))
-        is_degraded = layout is None or bool(check_quorums(assessment).problems)
+        ring = await _fetch_ring(client, config, responding[0])
+        assessment = assess_status(status, config, ring)
+        is_degraded = ring is None or bool(check_quorums(assessment).problems)
     return HttpHealthDocument(
-        "degraded" if is_degraded else "ok", config.name, len(config.names), len(reports)
+        "degraded" if is_degraded else "ok", config.name, len(config.names), len(responding)
     )
 
 
-async def _poll(client: PollingClient, config: ClusterConfig) -> dict[str, _Report]:
-    """Return the reports in order of arrival. A node that is just busy gets more time."""
-    reports: dict[str, _Report] = {}
+async def _poll(client: PollingClient, config: ClusterConfig) -> ClusterStatus:
+    """Return the status that the replies show. A node that is just busy gets more time."""
+    replies: dict[str, NodeReply] = {}
+    faults: list[LinkFault] = []
 
     async def poll_node(name: str) -> None:
-        replies = await asyncio.gather(*(client.query(name, request) for request in _REQUESTS))
-        match replies:
-            case [StatusDone(snapshot=snapshot), AdminDone(result=faults), changes]:
-                reports[name] = _Report(
+        match await asyncio.gather(*(client.query(name, request) for request in _REQUESTS)):
+            case [StatusDone(snapshot=snapshot), AdminDone(result=active), changes]:
+                faults.extend(FAULTS.read_answer(active).including_hidden)
+                replies[name] = NodeReply(
                     snapshot,
-                    FAULTS.read_answer(faults).including_hidden,
                     CHANGES.read_answer(changes.result) if isinstance(changes, AdminDone) else None,
                 )
+
+    def current_status() -> ClusterStatus:
+        return polled_status(config, replies).with_details(merge_fault_reports(faults), ())
 
     async with asyncio.TaskGroup() as group:
         polls = {name: group.create_task(poll_node(name)) for name in config.names}
         await asyncio.wait(polls.values(), timeout=PROMPT_S)
-        if reports and len(reports) < len(polls):
-            serving = assess(_evidence(reports, config)).impairments.serving
+        if replies and len(replies) < len(polls):
+            serving = assess_status(current_status(), config).impairments.serving
             for name in polls.keys() - serving:
                 polls[name].cancel()
-    return reports
+    if not replies:
+        raise ClusterUnreachableError(
+            f"no node of cluster {config.name!r} responded",
+            hint=f"run `kvctl -c {config.name} status` to see the state of each node",
+        )
+    return current_status()
 
 
-def _evidence(reports: dict[str, _Report], config: ClusterConfig) -> Evidence:
-    snapshots = {name: reports[name].snapshot for name in config.names if name in reports}
-    topologies = {name: report.topology for name, report in reports.items() if report.topology}
-    states = {name: responding_state(snapshot) for name, snapshot in snapshots.items()}
-    return Evidence(
-        dict.fromkeys(config.names, UNRESPONSIVE) | states,
-        snapshots,
-        config.timing.replica_timeout_ms,
-        merge_fault_reports(fault for report in reports.values() for fault in report.faults),
-        is_split=bool(diverged_nodes(topologies)),
-    )
-
-
-async def _fetch_layout(client: PollingClient, config: ClusterConfig, node: str) -> Layout | None:
+async def _fetch_ring(client: PollingClient, config: ClusterConfig, node: str) -> ActiveRing | None:
     description = await client.query(node, ClientDescribe(0))
     if not isinstance(description, Description):
         return None
-    ring = PartitionedRing.from_description(config, description).active
-    return Layout.from_config(config, config.quorum, ring)
+    return PartitionedRing.from_description(config, description).active

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import ClusterObservation, ProcessStatus
 from kvctl.analysis.cluster_view.verdict import verdict
-from kvctl.engine.status_warnings import StatusWarning
+from kvctl.engine.problems import ProblemKind
 from kvctl.health.availability import ring_availability
 from kvctl.health.request_model import AVAILABLE, UNAVAILABLE, RangeHealth
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -21,10 +21,10 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
 
 
 def test_the_short_verdict_keeps_the_words_of_a_warning() -> None:
-    warning = StatusWarning("the network proxy is not running; run `kvctl up`", "n1")
-    view = replace(view_after(*all_up()), reported_warnings=(warning,))
+    problem = ProblemKind.NO_PROXY("n1")
+    view = replace(view_after(*all_up()), reported_warnings=(problem,))
     texts = verdict(view, {"": (AVAILABLE,)}).texts
-    assert set(texts) == {"n1: the network proxy is not running"}
+    assert set(texts) == {f"n1: {problem.summary}"}
 
 
 def test_the_verdict_and_the_ring_account_for_allow_stale() -> None:

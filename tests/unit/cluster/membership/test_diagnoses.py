@@ -30,7 +30,7 @@ from tests.unit.cluster.membership.test_split_detection import TIED
 
 N3_LOST = {"lost": ("n3",)}
 BOTH_LOST = {"lost": ("n2", "n3")}
-OLD_SPLIT = answers("n1", "n1") | answers("n2 n3", "n2 n3")
+WITHOUT_WINNER = answers("n1", "n1 n4", hash="aa") | answers("n2 n3", "n2 n3 n4", hash="bb")
 
 
 def wiped(names, running="n1 n2 n3", **fields):
@@ -95,7 +95,7 @@ def test_planning_forces_no_admission():
 
 
 def test_a_forced_admission_needs_every_node_and_a_single_history():
-    for responses in (wiped("n1 n2", "n1 n2"), wiped("n1 n2") | answers("n3", "n3")):
+    for responses in (wiped("n1 n2", "n1 n2"), wiped("n1 n2") | answers("n3", "n3", hash="bb")):
         restore_votes.force_admission(cluster := forcing(responses))
         assert cluster.sent(LOST) == []
     request = LostRequest(names=(), force_from=4, new_disks={"n1": "new", "n2": "new"})
@@ -155,8 +155,13 @@ def diagnose(cluster):
 @pytest.mark.parametrize(
     ("responses", "kind", "subjects", "commands"),
     [
-        (OLD_SPLIT, "split_cluster", "shop", ["heal", "restart --all"]),
-        (answers("n1", "n1") | answers("n2", "n2"), "split_cluster", "shop", ["up"]),
+        (WITHOUT_WINNER, "split_cluster", "shop", ["heal", "restart --all"]),
+        (
+            answers("n1", "n1 n3") | answers("n2", "n2 n3", hash="bb"),
+            "split_cluster",
+            "shop",
+            ["up"],
+        ),
         (wiped("n1 n2", "n1 n2", pending=True), "stalled_change", "shop", ["up"]),
         (wiped("n3", **N3_LOST), "lost_member", "n3", ["heal"]),
         (wiped("n3", "n3", **N3_LOST), "lost_member", "n3", []),

@@ -80,7 +80,7 @@ def watched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Watched:
     monkeypatch.setattr(live.EventReader, "read", MagicMock(return_value=[]))
     monkeypatch.setattr(live, "DEADLINE_S", 1000)
     monkeypatch.setattr(PollSchedule, "next_poll_delay_s", lambda *_: 0)
-    monkeypatch.setattr("kvctl.cluster.warning_check.check_warnings", lambda *_: ())
+    monkeypatch.setattr("kvctl.cluster.problem_check.check_problems", lambda *_: ())
     for checks in (live.DivergenceChecks, live.DivergentKeyChecks):
         monkeypatch.setattr(checks, "run", AsyncMock(side_effect=forever))
     return watched

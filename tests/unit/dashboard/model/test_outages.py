@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.dashboard.model.outages import is_down, outage, recovery_hint
-from kvctl.engine.status_warnings import StatusWarning
+from kvctl.engine.problems import ProblemKind
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
@@ -50,16 +50,18 @@ def test_the_hint_names_every_node_that_is_down() -> None:
 @pytest.mark.parametrize(
     ("process", "blocks_start", "expected"),
     [
-        (ProcessStatus.DEAD, False, ("disk is corrupt", "R", "start")),
-        (ProcessStatus.DEAD, True, ("disk is corrupt", "", "")),
-        (ProcessStatus.STOPPED, True, ("stopped; disk is corrupt", "R", "start")),
-        (ProcessStatus.PAUSED, False, ("paused; disk is corrupt", "P", "resume")),
+        (ProcessStatus.DEAD, False, ("", "R", "start")),
+        (ProcessStatus.DEAD, True, ("", "", "")),
+        (ProcessStatus.STOPPED, True, ("stopped", "R", "start")),
+        (ProcessStatus.PAUSED, False, ("paused", "P", "resume")),
     ],
 )
 def test_a_warning_gives_the_reason_and_may_rule_out_a_start(
     process: ProcessStatus, blocks_start: bool, expected: tuple[str, str, str]
 ) -> None:
-    warning = StatusWarning("disk is corrupt", "n2", blocks_start=blocks_start)
+    kind = ProblemKind.CANNOT_START if blocks_start else ProblemKind.EXITED
+    problem = kind("n2", message="disk is corrupt", hint="replace it")
     view = view_after(*all_up(), no_response("n2", NOW_MS, process))
-    warnings = (StatusWarning("slow", "n1"), StatusWarning("", "n2"), warning)
-    assert outage(replace(view, reported_warnings=warnings), "n2") == expected
+    problems = (ProblemKind.CORRUPT("n1"), ProblemKind.DATA_LOST("n2"), problem)
+    found = outage(replace(view, reported_warnings=problems), "n2")
+    assert found == (*expected, (problem,))
