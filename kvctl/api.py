@@ -48,6 +48,7 @@ from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.gateway_types import HTTP, REDIS
 from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
+from kvctl.health.checks import CLIENT_PROBE_TIMEOUT_S
 from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory, home_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument
@@ -837,18 +838,23 @@ class Cluster:
 
     # ------------------------------------------------------------------ monitoring
 
-    def status(self, *, timeout_s: float = 1.0, keyspace: str | None = None) -> ClusterStatus:
-        """Run a health check on every node, as `kvctl status` does.
+    def status(
+        self, *, timeout_s: float = 1.0, keyspace: str | None = None, probe: bool = True
+    ) -> ClusterStatus:
+        """Run a health check on every node, as `kvctl status --check` does.
 
         Args:
             timeout_s: Seconds to wait for responses. The nodes are queried in parallel, and a
                 node that does not respond in time is reported as `unresponsive`.
             keyspace: On Cassandra, the keyspace whose quorums and shares to report. The default is
                 `kvctl`. The result's `unavailable` always covers all keyspaces.
+            probe: Whether to also test that each node responds to a client, for which it gets five
+                seconds. Without that, `healthy` misses a hidden fault on the client links.
         """
         with self._open() as engine:
             engine.inspect_keyspace(keyspace)
-            return assess_cluster(engine, timeout_s=timeout_s).status
+            limit_s = CLIENT_PROBE_TIMEOUT_S if probe else None
+            return assess_cluster(engine, timeout_s=timeout_s, probe_timeout_s=limit_s).status
 
     def wait(self, condition: str, *, timeout_s: float = 30.0) -> float:
         """Wait until a condition holds, as `kvctl wait` does, and return the seconds waited.

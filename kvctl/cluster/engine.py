@@ -165,6 +165,11 @@ class BuiltinEngine(Engine):
         status = status.with_problems(*map(dead_sidecar, missing))
         return status.with_details(self._network().persisted_faults(), tuple(missing))
 
+    def probe_client_path(self, nodes: Collection[str], *, timeout_s: float) -> frozenset[str]:
+        from kvctl.cluster.monitoring.client_probe import probe_client_path
+
+        return probe_client_path(self.config, self.directory.keys, nodes, timeout_s=timeout_s)
+
     def ring(self, *, timeout_s: float) -> Ring:
         """Fetch the ring from a node, or compute it from the configuration if none responds."""
         from kvctl.cluster.monitoring.ownership import fetch_ring

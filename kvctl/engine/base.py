@@ -147,6 +147,13 @@ class Engine(ABC):
         """Return the state of every node, with None for any count that is unknown."""
         raise self._missing(Capability.STATUS)
 
+    def probe_client_path(self, nodes: Collection[str], *, timeout_s: float) -> frozenset[str]:
+        """Return those of the responding `nodes` that do not respond to a client in time.
+
+        An engine needs this only if something that `status` does not report can block clients.
+        """
+        return frozenset()
+
     def ring(self, *, timeout_s: float) -> Ring:
         """Return a snapshot of the token ring."""
         raise self._missing(Capability.RING)

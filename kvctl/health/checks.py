@@ -1,8 +1,9 @@
 """The results of `kvctl status --check` and `--check-quorum`, and what clients can still do.
 
-Test requests would cover only their own token ranges, and would leave data behind, so the checks
-rely on the assessment alone. They ignore whatever a busy but healthy cluster also shows: lateness
-short of the timeout, failed attempts, backpressure, and a link that fails for a moment.
+Test requests would cover only their own token ranges, and would leave data behind, so a probe only
+tests whether a client can reach each node, and the quorums are predicted. The checks ignore
+whatever a busy but healthy cluster also shows: lateness short of the timeout, failed attempts,
+backpressure, and a link that fails for a moment.
 """
 
 from __future__ import annotations
@@ -35,6 +36,8 @@ from kvctl_node.protocol.link_fault import CLIENT
 
 CHECK_TIMEOUT_S = 3.0
 """How long a check waits for a node, so that one that is just busy does not fail it."""
+CLIENT_PROBE_TIMEOUT_S = CLIENT_TIMEOUT_MS / 1000
+"""How long a check waits for the response to a probe, which is as long as a client would wait."""
 
 
 class QuorumHealth(NamedTuple):
@@ -54,6 +57,11 @@ def find_problems(assessment: Assessment) -> list[str]:
     if assessment.links.lasting:
         problems.append(summarize_links(evidence.snapshots, assessment.links.lasting))
     return problems + _describe_client_links(assessment.impairments)
+
+
+def nodes_to_probe(assessment: Assessment) -> frozenset[str]:
+    """Return the responding nodes that nothing is known to keep from serving clients."""
+    return assessment.impairments.open_to_clients.intersection(assessment.evidence.snapshots)
 
 
 def find_symptoms(assessment: Assessment) -> list[str]:
@@ -138,11 +146,17 @@ def check_quorums(assessment: Assessment) -> QuorumHealth:
     return QuorumHealth(tuple(problems), (readable, writable), summary)
 
 
+def check_client_access(assessment: Assessment) -> list[str]:
+    """Return the failed client links if they leave no node to use, which needs no ring."""
+    state = assessment.impairments
+    return [] if state.open_to_clients else _describe_client_links(state)
+
+
 def _missing_quorums(model: RequestModel, prefixes: tuple[str, ...]) -> list[str]:
     """Return a sentence for each missing kind of quorum, and for client links that hide others."""
     state = model.impairments
     faults = tuple(structs.replace(fault, links=fault.node_links) for fault in state.faults)
-    between_nodes = replace(state, faults=faults)
+    between_nodes = replace(state, faults=faults, failed_probes=frozenset())
     failing = _count_failing_ranges(model._replace(impairments=between_nodes), prefixes)
     problems = [
         f"no {needed} in {format_share(count, model.ring.partitions)} of the token ranges"
@@ -168,6 +182,8 @@ def _describe_client_links(state: Impairments) -> list[str]:
             f"{format_duration(min(slow.values()) / 1000)}, and the default timeout is "
             f"{format_duration(CLIENT_TIMEOUT_MS / 1000)}"
         )
+    if state.failed_probes:
+        sentences.append(describe_state(state.failed_probes, "not responding to clients"))
     return sentences
 
 

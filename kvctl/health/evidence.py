@@ -55,6 +55,8 @@ class Evidence(NamedTuple):
     """The problems that the health check has found."""
     planned_faults: tuple[LinkFault, ...] = ()
     """For a preview, the faults to assess as if the nodes had already adapted to them."""
+    failed_probes: frozenset[str] = frozenset()
+    """The nodes that did not respond to a probe over the client path, if the caller sent any."""
 
 
 def build_evidence(

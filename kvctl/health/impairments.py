@@ -59,6 +59,8 @@ class Impairments:
 
     Until they have, their probes may time out, so that fallback nodes take over for a while.
     """
+    failed_probes: frozenset[str] = frozenset()
+    """The nodes that respond to kvctl's polls, but not to a client."""
 
     @classmethod
     def from_evidence(
@@ -109,6 +111,7 @@ class Impairments:
             frozenset(link for link in too_late if slow_disks.isdisjoint(link)),
             frozenset(name for name, ms in lateness.slow_disks.items() if ms >= timeout_ms),
             _unsettled_links(snapshots, active, timeout_ms),
+            evidence.failed_probes,
         )
 
     @cached_property
@@ -123,7 +126,7 @@ class Impairments:
         return frozenset(
             name
             for name in self.serving
-            if name not in self.not_coordinating
+            if name not in self.not_coordinating | self.failed_probes
             and self.delay_ms("", CLIENT, name, CLIENT) < CLIENT_TIMEOUT_MS
         )
 

@@ -19,6 +19,7 @@ def assess_status(
     status: ClusterStatus,
     config: ClusterConfig,
     ring: ActiveRing | None = None,
+    failed_probes: frozenset[str] = frozenset(),
 ) -> Assessment:
     """Assess the nodes in an engine's report. Without the `ring`, no availability is predicted."""
     evidence = build_evidence(
@@ -28,7 +29,7 @@ def assess_status(
         None if ring is None else Layout.from_config(config, status.quorum, ring),
         status.all_problems(),
     )
-    return assess(evidence)
+    return assess(evidence._replace(failed_probes=failed_probes))
 
 
 def _gossip_snapshot(node: NodeStatus) -> NodeSnapshot:

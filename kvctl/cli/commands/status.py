@@ -19,7 +19,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.problems import ProblemKind, Severity, with_subject
 from kvctl.engine.reports import UP, ClusterStatus, NodeStatus, describe_unavailable
 from kvctl.errors import ExitCode
-from kvctl.health.checks import CHECK_TIMEOUT_S
+from kvctl.health.checks import CHECK_TIMEOUT_S, CLIENT_PROBE_TIMEOUT_S
 from kvctl.health.lateness import describe_lateness
 from kvctl.health.links import summarize_links
 from kvctl.health.quorum_summary import describe_sizes
@@ -60,10 +60,10 @@ def status(
     write. That is only an upper bound while anything is slow or lossy. On Cassandra, a warning
     names each keyspace that has no quorum for some of its keys.
 
-    --check fails if a node is not up or rejects writes, the membership is split, a link stays
-    unreachable, or a token range lacks a quorum. --check-quorum fails only for a missing quorum, so
-    it tolerates the loss of nodes that no quorum needs. A check that passes prints nothing on
-    stderr.
+    --check fails if a node is not up, rejects writes or does not respond to a client, the
+    membership is split, a link stays unreachable, or a token range lacks a quorum. --check-quorum
+    fails only if clients cannot get a quorum, so it tolerates the loss of nodes that no quorum
+    needs. A check that passes prints nothing on stderr.
 
     Examples:
       kvctl status                                    one row per node
@@ -77,8 +77,9 @@ def status(
     run.engine.inspect_keyspace(keyspace)
     is_check = check or check_quorum
     timeout_s = run.options.timeout or (CHECK_TIMEOUT_S if is_check else STATUS_TIMEOUT_S)
+    probe_timeout_s = (run.options.timeout or CLIENT_PROBE_TIMEOUT_S) if is_check else None
     while True:
-        result = assess_cluster(run.engine, timeout_s=timeout_s)
+        result = assess_cluster(run.engine, timeout_s=timeout_s, probe_timeout_s=probe_timeout_s)
         report = result.status
         # A probe would wait for the nodes that do not respond, and those are reported anyway.
         should_probe = report.is_all_up and Capability.GATEWAY in run.engine.capabilities

@@ -109,7 +109,8 @@ def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
 
 
 def _faults(cluster: Cluster) -> Iterator[str]:
-    yield from (f"{node.id} is {node.state}" for node in cluster.status().nodes if node.state != UP)
+    nodes = cluster.status(probe=False).nodes
+    yield from (f"{node.id} is {node.state}" for node in nodes if node.state != UP)
     yield from ("  ".join(format_row(fault, FAULT_COLUMNS)) for fault in cluster.faults())
 
 

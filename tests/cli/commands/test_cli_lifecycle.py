@@ -189,6 +189,7 @@ def test_status_has_the_documented_fields_and_check_reflects_health(
     counts = {"pid": 7, "keys": 3, "hints": 0, "conflicts": 1}
     up = node_status("n1", "up", **counts, snapshot=NodeSnapshot(nonce="secret"))
     supervised("status", cluster_status(up))
+    supervised("probe_client_path", frozenset())
     assert kvctl("status", "--check").code == 0
     supervised("status", cluster_status(up, node_status("n2", "dead", reason="it was killed")))
     assert (kvctl("status").code, kvctl("status", "--check").code) == (0, 1)

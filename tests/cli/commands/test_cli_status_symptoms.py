@@ -65,6 +65,9 @@ def noticed(cause: Cause) -> tuple[LabEngine, TracedCluster]:
 class SimulatedPoller(NamedTuple):
     cluster: TracedCluster
 
+    async def probe(self, *_: object) -> frozenset[str]:
+        return frozenset()
+
     async def query(self, name: str, request):
         if name not in self.cluster.responsive_nodes():
             return None

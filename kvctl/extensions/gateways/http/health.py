@@ -3,17 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from kvctl.client.async_client import AsyncClient
 from kvctl.cluster.monitoring.admin_client import admin_request
 from kvctl.cluster.monitoring.admin_connections import PendingAdminRequest
+from kvctl.cluster.monitoring.client_probe import probe_client_path
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.cluster.monitoring.poll import polled_status
 from kvctl.engine.reports import ClusterStatus, NodeReply
 from kvctl.errors import ClusterUnreachableError
-from kvctl.health.checks import CHECK_TIMEOUT_S, check_quorums, find_problems, is_impaired
+from kvctl.health.checks import (
+    CHECK_TIMEOUT_S,
+    CLIENT_PROBE_TIMEOUT_S,
+    check_quorums,
+    find_problems,
+    is_impaired,
+    nodes_to_probe,
+)
 from kvctl.health.status_report import assess_status
 from kvctl.schemas.http import HttpHealthDocument
 from kvctl_node.config import ClusterConfig
@@ -41,7 +51,24 @@ _REQUESTS: Final = (
 
 
 class PollingClient(AsyncClient):
-    """A client that can send management requests."""
+    """A client that can send management requests, and probe the nodes."""
+
+    def __init__(self, config: ClusterConfig, keys_dir: Path) -> None:
+        super().__init__(config, keys_dir)
+        self._keys_dir = keys_dir
+        self._probe: asyncio.Task[frozenset[str]] | None = None
+
+    async def probe(self, config: ClusterConfig, names: Collection[str]) -> frozenset[str]:
+        """Return the nodes that do not respond to a client. Concurrent callers share one probe.
+
+        The probe has its own connections, because those of a gateway are exempt from faults.
+        """
+        if self._probe is None or self._probe.done():
+            probe = partial(probe_client_path, timeout_s=CLIENT_PROBE_TIMEOUT_S)
+            self._probe = asyncio.create_task(
+                asyncio.to_thread(probe, config, self._keys_dir, names)
+            )
+        return await asyncio.shield(self._probe)
 
     async def query(self, node: str, request: ClientRequest) -> ClientReply | None:
         """Return a node's reply to a status, topology or admin request, or None if it has none."""
@@ -57,7 +84,9 @@ async def check_health(client: PollingClient, config: ClusterConfig) -> HttpHeal
     status = await _poll(client, config)
     responding = [node.id for node in status.nodes if node.snapshot]
     assessment = assess_status(status, config)
-    is_degraded = bool(find_problems(assessment))
+    is_degraded = bool(
+        find_problems(assessment) or await client.probe(config, nodes_to_probe(assessment))
+    )
     if not is_degraded and is_impaired(assessment):
         ring = await _fetch_ring(client, config, responding[0])
         assessment = assess_status(status, config, ring)

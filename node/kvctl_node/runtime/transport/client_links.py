@@ -7,6 +7,8 @@ client close the connection.
 Management traffic is exempt. That means every message that does not read or write keys, and every
 connection whose routing ID starts with `EXEMPT_ID_PREFIX`. The gateways' own connections have such
 IDs, because a gateway applies the faults to the application's connection instead.
+
+A health check is subject to the faults, but counts neither as a hit nor toward `--first`.
 """
 
 from __future__ import annotations
@@ -81,14 +83,18 @@ class ClientLinks:
     def filter_replies(
         self, client: bytes, replies: list[wire.ReplyMessage]
     ) -> list[wire.ReplyMessage]:
-        """Return the replies to send now."""
+        """Return the replies to send now. Those to health checks are sent here, uncounted."""
         faults = self._faults.to_client
         immediate, by_due_s = self._apply(faults, client, replies)
         for due_s, delayed in by_due_s.items():
             for part, data in split_into_frames(delayed, list, self._limits, self._traffic):
-                frame = DelayedFrame(client, data, len(part))
-                self._hold(faults, self.delayed_replies, frame, due_s)
-        return immediate
+                counted = sum(not self._is_probe(client, reply) for reply in part)
+                self._hold(faults, self.delayed_replies, DelayedFrame(client, data, counted), due_s)
+        # The client may be gone by the time that a repeated health check gets its reply.
+        if probes := [reply for reply in immediate if self._is_probe(client, reply)]:
+            for _, data in split_into_frames(probes, list, self._limits, self._traffic):
+                self._send(client, data, 0)
+        return [reply for reply in immediate if not self._is_probe(client, reply)]
 
     def send_due_replies(self, now_s: float) -> None:
         """Send the delayed replies that are due. Their turns have already been committed."""
@@ -115,17 +121,18 @@ class ClientLinks:
             message for message in messages if not isinstance(message, MANAGEMENT_MESSAGES)
         ]
         delayed: dict[float, list[_Message]] = {}
-        now_s, common = self._clock.now().monotonic_s, faults.apply(len(affected))
+        is_counted = [not self._is_probe(client, message) for message in affected]
+        now_s, common = self._clock.now().monotonic_s, faults.apply(sum(is_counted))
         for index, message in enumerate(affected):
             effect = common
-            if not isinstance(effect, Disruption) and not self._is_probe(client, message):
+            if is_counted[index] and not isinstance(effect, Disruption):
                 effect = self._count(faults, client, effect)
             if effect is Disruption.RESET:
-                self._count_drops(faults, "link_fault", len(affected) - index)
+                self._count_drops(faults, "link_fault", sum(is_counted[index:]))
                 self._send(client, wire.RESET_FRAME, 0)
                 break
             if effect is Disruption.DROP:
-                self._count_drops(faults, "link_fault", 1)
+                self._count_drops(faults, "link_fault", is_counted[index])
             elif effect:
                 delayed.setdefault(now_s + effect, []).append(message)
             else:
@@ -157,7 +164,7 @@ class ClientLinks:
             self._count_drops(faults, "delay_queue_full", frame.messages)
 
     def _count_drops(self, faults: StreamFaults, reason: str, messages: int) -> None:
-        if not faults.has_hidden:
+        if messages and not faults.has_hidden:
             self._traffic.dropped[reason] += messages
 
 
