@@ -56,6 +56,7 @@ STYLE = """\
 PAGES = {
     "index.md": ROOT / "README.md",
     "contributing.md": ROOT / ".github/CONTRIBUTING.md",
+    "tools.md": ROOT / ".github/TOOLS.md",
     "recipes.md": ROOT / ".github/RECIPES.md",
     "data-path.md": ROOT / ".github/DATA_PATH.md",
     "changes.md": ROOT / ".github/CHANGELOG.md",
@@ -155,6 +156,7 @@ def write_docs(docs: Path) -> str:
     groups["About"] = [
         "manual/index.md",
         "contributing.md",
+        "tools.md",
         "recipes.md",
         "data-path.md",
         "storage.md",

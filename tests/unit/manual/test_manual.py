@@ -227,11 +227,11 @@ def test_a_man_page_keeps_code_as_it_is_and_shows_tables_as_lists() -> None:
     ]
 
 
-@pytest.mark.parametrize("name", ["CONTRIBUTING.md", "RECIPES.md", "DATA_PATH.md"])
+@pytest.mark.parametrize("name", ["CONTRIBUTING.md", "TOOLS.md", "RECIPES.md", "DATA_PATH.md"])
 def test_contributing_guide_refers_only_to_existing_files(name: str) -> None:
     guide = (ROOT / ".github" / name).read_text(encoding="utf-8")
     roots = (ROOT, ROOT / "node" / "kvctl_node", ROOT / "kvctl")
-    named = [path for path in re.findall(r"`([\w./]+)`", guide) if "/" in path]
+    named = [path for path in re.findall(r"`([\w./]+)`", guide) if "/" in path[1:]]
     assert len(named) > 10
     assert [
         path
