@@ -18,7 +18,7 @@ from textual.app import ComposeResult, SystemCommand
 from textual.binding import BindingType
 from textual.containers import Vertical
 from textual.dom import DOMNode
-from textual.events import Event
+from textual.events import Event, Paste
 from textual.screen import ModalScreen, Screen
 from textual.widgets import ContentSwitcher
 
@@ -62,7 +62,7 @@ from kvctl.dashboard.traffic.control import TrafficControl
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
-from kvctl.dashboard.widgets.prompt import PromptLine
+from kvctl.dashboard.widgets.prompt import PromptLine, pasted_text
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
@@ -317,7 +317,16 @@ class KvctlApp(TerminalApp):
             report.warn([ExitWarning(item.message, advice(item.hint)) for item in left])
 
     def on_prompt_line_commands_pasted(self, event: PromptLine.CommandsPasted) -> None:
-        self.run_worker(self._pasted_commands.run(event.lines))
+        self.run_worker(self._pasted_commands.run(event.script))
+
+    def on_paste(self, event: Paste) -> None:
+        """Offer to run commands that are pasted while the prompt is closed."""
+        if is_typing(self):
+            return
+        if isinstance(self.screen, ModalScreen):
+            self.notify("nothing was pasted, because no text field is open", severity="warning")
+        else:
+            self.run_worker(self._pasted_commands.run(pasted_text(event)))
 
     def on_resize(self) -> None:
         """Repaint with the columns and key hints that fit the new size."""

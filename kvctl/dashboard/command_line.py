@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_typed
+from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_command
 from kvctl.dashboard.actions.syntax import other_cluster_error, reject_arguments, shell_only_error
-from kvctl.text.shell_script import split_command_line
+from kvctl.text.typed_commands import split_typed_command
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
@@ -30,7 +30,7 @@ _SEE_HELP = "type `:help` to list the commands"
 
 def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> ResolvedCommand:
     """Resolve a typed line to an action. Raise `InvalidRequestError` if the line is invalid."""
-    words = split_command_line(text)
+    words = split_typed_command(text)
     words = _strip_cluster_option(words[1:] if words[:1] == ["kvctl"] else words, view)
     if not words:
         raise InvalidRequestError("missing command", hint=_SEE_HELP)
@@ -47,7 +47,7 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
             f"unknown command {name!r}",
             hint=did_you_mean(name, [*dict.fromkeys([*COMMANDS, *pages])]) or _SEE_HELP,
         )
-    return resolve_typed(view, name, arguments)
+    return resolve_command(view, name, *arguments)
 
 
 def complete_line(text: str, view: ClusterView, pages: Sequence[str]) -> str:

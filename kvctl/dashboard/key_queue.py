@@ -22,6 +22,8 @@ from kvctl.dashboard.screens import Dialog, is_typing
 KEY_TIMEOUT_S = 5.0
 """The longest time that one key can delay the next."""
 _FOCUS_KEYS = ("enter", "escape", "tab", "shift+tab")
+_NBSP = "\N{NO-BREAK SPACE}"
+"""The first character after the control codes."""
 
 
 class KeyQueue:
@@ -43,13 +45,21 @@ class KeyQueue:
         """Deliver the queued events until canceled."""
         event = await self._events.get()
         while True:
-            self._app.call_later(self._deliver, event)
+            self._app.call_later(self._deliver, self._as_text(event) or event)
             following = None if self._events.empty() else self._events.get_nowait()
             if following is None or not self._stay_in_order(event, following):
                 with suppress(TimeoutError):
                     async with asyncio.timeout(KEY_TIMEOUT_S):
                         await self._wait_for_effects()
             event = following or await self._events.get()
+
+    def _as_text(self, event: Key | Paste) -> Paste | None:
+        """Return a paste for a typed character that a text field would ignore as unprintable.
+
+        A no-break space and the joiners in emoji sequences and in Persian are such characters.
+        """
+        typed = event.character if isinstance(event, Key) and not event.is_printable else None
+        return Paste(typed) if typed and typed >= _NBSP and is_typing(self._app) else None
 
     def _stay_in_order(self, event: Key | Paste, following: Key | Paste) -> bool:
         """Return True for two keys that take the same path, and so can share one repaint.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 
 from textual.app import App
 
@@ -13,6 +12,8 @@ from kvctl.dashboard.exit_report import ExitWarning
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.text.plural import pluralize
+from kvctl.text.typed_commands import split_pasted_script
+from kvctl_node.errors import StoreError
 
 
 class PastedCommands:
@@ -26,17 +27,25 @@ class PastedCommands:
         self._status = status
         self._waiting: list[str] = []
 
-    async def run(self, lines: Sequence[str]) -> None:
+    async def run(self, script: str) -> None:
         """Confirm the commands, then run them in order until one fails or is canceled.
 
-        Comment lines are skipped. Call this method in a Textual worker.
+        Comments are skipped. Call this method in a Textual worker.
         """
-        status, commands = self._status, [line for line in lines if not line.startswith("#")]
+        status = self._status
+        try:
+            commands = split_pasted_script(script)
+        except StoreError as error:
+            status.show_error(error)
+            return
         if not commands:
             status.show("the pasted text contains only comments", DIM)
             return
         total = pluralize(len(commands), "pasted command")
-        preview = [f"Run {total} in order?", *(f"  {command}" for command in commands)]
+        preview = [f"Run {total} in order?"]
+        for command in commands:
+            first, *continued = command.split("\n")
+            preview += (f"  {first}", *(f"    {line}" for line in continued))
         if not await self._app.push_screen_wait(ConfirmDialog((), preview, is_harmless=True)):
             status.show("canceled", DIM)
             return

@@ -20,6 +20,7 @@ import re
 import sys
 from codecs import BOM_UTF8
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import BinaryIO, NamedTuple
 
 from kvctl.text.ansi_c import decode_ansi_c
@@ -46,6 +47,8 @@ _QUOTED_TEXT = {
 """For each opening quote, the text up to the closing quote or the end of the line."""
 _DOUBLE_QUOTED_ESCAPE = re.compile(rb'\\(?:(["\\$`])|\n)')
 _LETTER = re.compile(rb"[\w\x80-\xff]")
+_ORDINARY = re.compile(rb"[\w@%+=:,./\x80-\xff-]")
+"""A character that no shell needs to have escaped."""
 _JSON_START = re.compile(rb"(--[\w-]+=)?[{\[]")
 _ESCAPE_HINT = r"escape the quote with a backslash, as in `O\'Brien`"
 
@@ -58,6 +61,10 @@ class ScriptCommand(NamedTuple):
     """The same words, with `_` in place of each quoted or escaped part."""
     mistake: InvalidRequestError | None = None
     """The reason why the command must not run, if its quotes are evidently part of the data."""
+    comment: str = ""
+    """The rest of the last line, from its `#` on."""
+    backslash_words: Sequence[str] = ()
+    """The words that lose a backslash before an ordinary character, with all their backslashes."""
 
 
 def read_command_line(text: str) -> ScriptCommand:
@@ -89,12 +96,25 @@ class _Word:
         self.last_plain = b""
         """The last character, unless it was quoted or escaped."""
         self.has_quotes = False
+        self.escapes: list[int] = []
+        """The offset in `text` of each character that followed an unquoted backslash."""
 
     def add(self, token: re.Match[bytes], text: bytes) -> None:
+        if token["escaped"]:
+            self.escapes.append(len(self.text))
         self.text += text
         self.unquoted += token["plain"] or b"_"
         self.last_plain = text[-1:] if token["plain"] else b""
         self.has_quotes |= bool(token["quote"])
+
+    @property
+    def has_needless_escape(self) -> bool:
+        return any(_ORDINARY.match(self.text, offset) for offset in self.escapes)
+
+    @property
+    def with_backslashes(self) -> bytes:
+        bounds = pairwise((0, *self.escapes, len(self.text)))
+        return b"\\".join(self.text[start:end] for start, end in bounds)
 
 
 class ScriptReader:
@@ -111,12 +131,12 @@ class ScriptReader:
     ) -> None:
         self.line_number = 0
         """The line on which the latest command starts."""
+        self.lines_read = 0
         self._stream = stream
         self._encoding = encoding or sys.getfilesystemencoding()
         starts = "|".join(["#", *(rf"{name}[ \t]" for name in command_names)])
         self._script_line = re.compile(rf"[\r\n][ \t]*(?:{starts})".encode())
         self._mistake: InvalidRequestError | None = None
-        self._lines_read = 0
         self._command_bytes = 0
         self._line = b""
         self._position = 0
@@ -126,7 +146,7 @@ class ScriptReader:
         self._lines = io.TextIOWrapper(self._stream, "latin-1", newline="")
         try:
             while True:
-                self.line_number, self._command_bytes = self._lines_read + 1, 0
+                self.line_number, self._command_bytes = self.lines_read + 1, 0
                 if not self._next_line():
                     return
                 command = self._read_command()
@@ -147,12 +167,13 @@ class ScriptReader:
             )
         self._line = line if self._line else line.removeprefix(BOM_UTF8)
         self._position = 0
-        self._lines_read += 1
+        self.lines_read += 1
         return bool(line)
 
     def _read_command(self) -> ScriptCommand:
         words: list[_Word] = []
         is_in_word = False
+        comment = b""
         self._mistake = None
         while token := _UNQUOTED_TOKEN.match(self._line, self._position):
             self._position = token.end()
@@ -164,6 +185,7 @@ class ScriptReader:
                         "the input ends after a backslash", hint="remove the backslash, or quote it"
                     )
             elif not is_in_word and token[0].startswith(b"#"):
+                comment = self._line[token.start() :].rstrip(b"\r\n")
                 break
             else:
                 if not is_in_word:
@@ -171,10 +193,15 @@ class ScriptReader:
                     is_in_word = True
                 words[-1].add(token, self._read_text(token, words[-1]))
         return ScriptCommand(
-            [word.text.decode(self._encoding, "surrogateescape") for word in words],
-            [word.unquoted.decode(self._encoding, "surrogateescape") for word in words],
+            [self._decode(word.text) for word in words],
+            [self._decode(word.unquoted) for word in words],
             self._mistake,
+            self._decode(comment),
+            [self._decode(word.with_backslashes) for word in words if word.has_needless_escape],
         )
+
+    def _decode(self, text: bytes | bytearray) -> str:
+        return text.decode(self._encoding, "surrogateescape")
 
     def _read_text(self, token: re.Match[bytes], word: _Word) -> bytes:
         """Return the literal text that a token stands for, or that it opens if it is a quote."""
@@ -197,7 +224,7 @@ class ScriptReader:
             if part.end() < len(self._line):
                 self._position = part.end() + 1
                 return bytes(text)
-            self._lines_read -= self._line.endswith(b"\r")  # A quoted CR is not a line end.
+            self.lines_read -= self._line.endswith(b"\r")  # A quoted CR is not a line end.
             if not self._next_line():
                 raise InvalidRequestError(
                     "unclosed quote", hint=f"close the quote, or {_ESCAPE_HINT}"

@@ -21,6 +21,7 @@ The widths come from Rich, which also lays out the dashboard.
 from __future__ import annotations
 
 import unicodedata
+from collections.abc import Callable
 from functools import lru_cache
 
 from kvctl.text.escaping import escape_character
@@ -48,10 +49,10 @@ _UNSTABLE_RANGES = (
 )
 
 
-def stabilize_width(text: str) -> str:
+def stabilize_width(text: str, escape: Callable[[str], str] = escape_character) -> str:
     """Escape the characters that are unprintable or whose width depends on the terminal.
 
-    The result is a single line. This function is idempotent.
+    With the default `escape`, the result is a single line, and this function is idempotent.
     """
     if text.isascii() and text.isprintable():
         return text
@@ -65,7 +66,7 @@ def stabilize_width(text: str) -> str:
         else:
             is_stable = cells is not None
             marks = 0 if is_stable and character.isalnum() else MARKS_MAX
-        parts.append(character if is_stable else escape_character(character))
+        parts.append(character if is_stable else escape(character))
     return "".join(parts)
 
 

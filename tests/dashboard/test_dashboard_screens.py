@@ -129,7 +129,7 @@ def test_ascii_mode_renders_only_ascii_and_draws_the_ring_with_node_symbols(
                 line for line in dashboard.lines if not line.isascii()
             ]
         await dashboard.press("escape", "ctrl+p")
-        await dashboard.until(lambda: "change cluster settings" in dashboard.text)
+        await dashboard.until(lambda: "change r, w or mode" in dashboard.text)
         assert dashboard.text.isascii()
 
     run_dashboard(

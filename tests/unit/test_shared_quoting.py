@@ -17,9 +17,9 @@ from kvctl_node.errors import StoreError
 
 
 def in_prompt(line: str) -> list[str]:
-    with patch.object(command_line, "resolve_typed") as resolve:
+    with patch.object(command_line, "resolve_command") as resolve:
         command_line.parse_command(line, Mock(), ())
-    return resolve.call_args.args[2]
+    return list(resolve.call_args.args[2:])
 
 
 def in_scenario(line: str) -> list[str]:
@@ -40,7 +40,6 @@ SPLITTERS = pytest.mark.parametrize("split", [in_prompt, in_scenario, in_lab])
     ("text", "value"),
     [
         ("http://x/#frag", "http://x/#frag"),
-        ("v  # it's $5", "v"),
         (r"$'a\tb\''", "a\tb'"),
         (r'"\`a\`"', "`a`"),
         ("$$'a'", "$$a"),
@@ -49,6 +48,11 @@ SPLITTERS = pytest.mark.parametrize("split", [in_prompt, in_scenario, in_lab])
 )
 def test_values_arrive_as_typed(split: Callable[[str], list[str]], text: str, value: str) -> None:
     assert split(f"put k {text}") == ["k", value]
+
+
+@pytest.mark.parametrize("split", [in_scenario, in_lab])
+def test_a_file_keeps_its_comments(split: Callable[[str], list[str]]) -> None:
+    assert split("put k v  # it's $5") == ["k", "v"]
 
 
 @SPLITTERS

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -129,7 +130,12 @@ def _delete_several(
 
 def _reject_patterns(run: Invocation, client: KeyValueClient, via: str | None) -> None:
     """Reject a key that contains `*` and does not exist, unless it follows `--`."""
-    for word in run.words_before_separator("key", "other_keys"):
+    reject_absent_patterns(client, run.words_before_separator("key", "other_keys"), via)
+
+
+def reject_absent_patterns(client: KeyValueClient, keys: Iterable[str], via: str | None) -> None:
+    """Raise `InvalidRequestError` if one of the keys contains `*` and does not exist."""
+    for word in keys:
         if "*" in word and not client.get(os.fsencode(word), via=via).found:
             raise InvalidRequestError(
                 f"key '{word}' not found, and wildcards are not supported",

@@ -5,7 +5,8 @@ Key bindings, menu items and typed input all produce a command such as `kill n2`
 turns it into an `Action` on the current cluster or, if the command only displays something, into a
 Textual action string.
 
-Every argument either has its effect or is refused. None is ignored.
+Every argument either has its effect or is refused. None is ignored, and whatever the CLI refuses is
+refused here too.
 """
 
 from __future__ import annotations
@@ -62,8 +63,6 @@ ResolvedCommand = Action | str
 START_COMMANDS = frozenset(("start", "restart"))
 """The commands that normally wait until a node is ready. The dashboard waits only for a reply."""
 STARTUP_TIMEOUT_S = 10.0
-_OPERAND_COUNTS = {"put": 2, "get": 1, "del": 1, "incr": 1, "where": 1}
-"""The commands whose keys and values may start with a dash, and how many operands each takes."""
 Completions = Callable[[ClusterView], Iterable[str]]
 
 
@@ -117,32 +116,8 @@ DashboardCommand = ClusterCommand | ViewCommand
 
 
 def resolve_command(view: ClusterView, name: str, *args: str) -> ResolvedCommand:
-    """Build the action for a command. Raise `InvalidRequestError` if its arguments are invalid.
-
-    If a command receives just its key and value, they are taken literally, even if they start with
-    a dash.
-    """
-    if len(args) == _OPERAND_COUNTS.get(name):
-        args = ("--", *args)
-    return COMMANDS[name].resolve(view, (name, *_split_pair(view, name, args)))
-
-
-def resolve_typed(view: ClusterView, name: str, args: Sequence[str]) -> ResolvedCommand:
-    """Like `resolve_command`, for typed arguments, in which `--` ends the options."""
-    if "--" not in args:
-        return resolve_command(view, name, *args)
-    operands = list(args)
-    operands.remove("--")
-    if name == "set" or len(operands) != _OPERAND_COUNTS.get(name, len(operands)):
-        return COMMANDS[name].resolve(view, (name, *args))
-    return resolve_command(view, name, *operands)
-
-
-def _split_pair(view: ClusterView, name: str, args: Sequence[str]) -> Sequence[str]:
-    """Expand `merkle n1,n2` and `merkle @b` to the two arguments that the CLI expects."""
-    if name == "merkle" and not any(arg.startswith("-") for arg in args):
-        return _expand_nodes(view, args)
-    return args
+    """Build the action for a command. Raise `InvalidRequestError` if its arguments are invalid."""
+    return COMMANDS[name].resolve(view, (name, *args))
 
 
 def _one(items: Sequence[Any], line: CommandLine, what: str) -> Any:
@@ -361,9 +336,10 @@ def _runs(
     supported: str,
     build: Callable[[ClusterView, CommandLine], ResolvedCommand],
     arguments: Completions = lambda view: (),
+    **help_texts: str,
 ) -> ClusterCommand:
     """Return the entry for a CLI command. `supported` names the parameters that `build` honors."""
-    return ClusterCommand((Syntax(path, supported.split()),), build, arguments)
+    return ClusterCommand((Syntax(path, supported.split(), **help_texts),), build, arguments)
 
 
 def _runs_operation(
@@ -371,9 +347,16 @@ def _runs_operation(
     arguments: str,
     operation: Operation,
     build: Callable[[ClusterView, CommandLine], ResolvedCommand],
+    **help_texts: str,
 ) -> ClusterCommand:
     """Return the entry for a CLI command that takes `arguments` and the options of `operation`."""
-    return _runs(path, " ".join((arguments, *prompt_options(operation))), build)
+    return _runs(
+        path,
+        " ".join((arguments, *prompt_options(operation))),
+        build,
+        lambda view: (),
+        **help_texts,
+    )
 
 
 def _page_command(name: str, page: str, needs: Capability | None = None) -> ViewCommand:
@@ -411,11 +394,12 @@ def _key_command(name: str, summary: str, shell_option: str, needs: Capability) 
 
     def build(_: ClusterView, words: Sequence[str]) -> str:
         match words:
-            case [key] | ["--", key] if key:
+            case [key] | ["--", key] if key and (words[0] == "--" or not key.startswith("-")):
                 return f"app.inspect({key!r})"
         raise InvalidRequestError(
             f"`{name}` takes exactly one key here",
-            hint=f"for {shell_option}, run `kvctl {name}` in a shell",
+            hint=f"put `--` before a key that starts with a dash; for {shell_option}, run "
+            f"`kvctl {name}` in a shell",
         )
 
     return ViewCommand(f"{name} KEY", summary, build, needs=needs)
@@ -430,28 +414,45 @@ def _logs(view: ClusterView, nodes: Sequence[str]) -> str:
 
 COMMANDS: dict[str, DashboardCommand] = {
     **{
-        name: _runs(name, "nodes everyone for_ no_wait", _process, _node_names)
+        name: _runs(
+            name,
+            "nodes everyone for_ no_wait",
+            _process,
+            _node_names,
+            operands="NODE...",
+            description="start nodes" if name == "start" else "",
+        )
         for name in _PROCESS_COMMANDS
     },
     "node": ClusterCommand(
         (
-            Syntax("node add", ("dc", "capacity", "plan")),
-            Syntax("node rm", ("nodes", "plan")),
+            Syntax("node add", ("dc", "capacity", "plan"), description="add a node to the cluster"),
+            Syntax("node rm", ("nodes", "plan"), "NODE", "decommission a node"),
             Syntax("node set", ("node", "capacity", "plan")),
         ),
         _node,
         lambda view: ("add", "rm", "set", *view.nodes),
     ),
-    "wipe": _runs("wipe", "nodes no_wait", _wipe, _node_names),
+    "wipe": _runs(
+        "wipe",
+        "nodes no_wait",
+        _wipe,
+        _node_names,
+        operands="NODE",
+        description="erase all data on a node and restart it",
+    ),
     "partition": _runs("partition", "groups for_", faults.partition, _node_names),
     "isolate": _runs("isolate", "nodes inward outward for_", faults.isolate, _node_names),
     "link": _runs(
         "link",
         "links drop reset delay_ms jitter_ms loss duplicate messages first for_",
         faults.link,
+        operands="LINK... --delay DURATION",
     ),
     "clock": _runs("clock", "nodes skew_ms for_", faults.clock, _node_names),
-    "disk": _runs("disk", "nodes full delay_ms for_", faults.disk, _node_names),
+    "disk": _runs(
+        "disk", "nodes full delay_ms for_", faults.disk, _node_names, operands="NODE... --full"
+    ),
     "heal": _runs(
         "heal",
         "fault",
@@ -460,7 +461,9 @@ COMMANDS: dict[str, DashboardCommand] = {
     ),
     "reset": _runs("reset", "", lambda *_: reset()),
     "hints": _runs("hints", "action", _hints, lambda view: ("hold", "release")),
-    "handoff": _runs("handoff", "nodes", _handoff, _node_names),
+    "handoff": _runs(
+        "handoff", "nodes", _handoff, _node_names, description="deliver pending hints now"
+    ),
     "merkle": _runs("merkle", "one other", _merkle, _node_names),
     "repair": _runs("repair", "nodes", _repair, _node_names),
     "config": _runs(
@@ -468,10 +471,13 @@ COMMANDS: dict[str, DashboardCommand] = {
         "settings",
         _config,
         lambda view: ("set", "r=", "w=", "mode=strict", "mode=sloppy"),
+        description="change r, w or mode",
     ),
     "put": _runs_operation("put", "key value", PUT, _put),
-    "get": _runs_operation("get", "keys", GET, _get),
-    "del": _runs_operation("del", "key", DELETE, lambda _, line: write_key(line, None)),
+    "get": _runs_operation("get", "keys", GET, _get, operands="KEY"),
+    "del": _runs_operation(
+        "del", "key", DELETE, lambda _, line: write_key(line, None), description="delete a key"
+    ),
     "incr": _runs_operation(
         "incr", "key amount by", INCREMENT, lambda _, line: increment_key(line)
     ),
@@ -484,7 +490,7 @@ COMMANDS: dict[str, DashboardCommand] = {
         lambda view: ("add", "rm"),
     ),
     "doctor": _runs("doctor", "", lambda *_: doctor()),
-    "where": _runs("where", "keys", _where),
+    "where": _runs("where", "keys", _where, operands="KEY"),
     "inspect": _key_command(
         "inspect", "watch each node's copy of a key", "--node", Capability.COPIES
     ),

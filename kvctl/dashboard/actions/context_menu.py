@@ -15,6 +15,7 @@ from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import condition_label, condition_style
 from kvctl.health.node_states import Condition
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names
 
@@ -129,6 +130,6 @@ def key_menu_items(key: str) -> list[MenuItem]:
     """Return the menu items that locate, read and inspect a key."""
     return [
         MenuItem("w", "open and mark it on the ring", f"app.walk_key({key!r})"),
-        MenuItem("r", "read the key", ("get", key)),
+        MenuItem("r", "read the key", command_arguments("get", [key])),
         MenuItem("I", "show its copies and history", f"app.inspect({key!r})"),
     ]

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from os import fsdecode
 from typing import TYPE_CHECKING, Any
 
+from kvctl.cli.commands.delete import reject_absent_patterns
 from kvctl.cli.commands.incr import choose_amount
 from kvctl.client.client import name_stale_option, stale_reads_default
 from kvctl.client.operations import DELETE, GET, INCREMENT, PUT, SET_ADD, SET_REMOVE, Operation
@@ -51,6 +52,8 @@ def write_key(line: CommandLine, value: str | None) -> Action:
     content = None if value is None else value.encode("utf-8", "surrogateescape")
 
     def request(client: KeyValueClient) -> ActionResult:
+        if value is None and not line.has_literal_arguments:
+            reject_absent_patterns(client, [key], line.values["via"])
         result = write(client, key, content, **options)
         return ActionResult(
             f"{line.path} {abbreviate(key)}: {_describe_write(result)}",

@@ -11,7 +11,7 @@ from inspect import Signature
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.cli.app import find_command
-from kvctl.cli.parameters import Parameter, RawValues
+from kvctl.cli.parameters import AFTER_OPTIONS, Parameter, RawValues
 from kvctl.cli.parsing import Command, selected_clusters
 from kvctl.engine.capabilities import Capability
 from kvctl.text.command_hints import command_arguments, command_line
@@ -30,9 +30,13 @@ class CommandLine(NamedTuple):
     """The arguments that the CLI would pass to the command's function."""
     options: tuple[str, ...]
     """The options that were given, as command-line words."""
+    has_literal_arguments: bool = False
+    """Whether any argument followed `--`."""
 
     def words(self, arguments: Sequence[str]) -> tuple[str, ...]:
         """Return this command's `kvctl` arguments, using `arguments` as the positional ones."""
+        if self.has_literal_arguments:
+            return (*self.path.split(), *self.options, "--", *arguments)
         return command_arguments(self.path, arguments, self.options)
 
     @property
@@ -48,6 +52,10 @@ class Syntax(NamedTuple):
     path: str
     supported: Collection[str] = ()
     """The names of the parameters that the dashboard honors."""
+    operands: str = ""
+    """The rest of the usage line, if the CLI's would include a form that the dashboard refuses."""
+    description: str = ""
+    """The summary, if the CLI's would promise more than the dashboard does."""
 
     @property
     def definition(self) -> Command:
@@ -64,7 +72,9 @@ class Syntax(NamedTuple):
 
     @property
     def usage(self) -> str:
-        """The command's name, arguments and required options, such as `kill [NODE...]`."""
+        """The command's name, arguments and required options, such as `heal [ID]`."""
+        if self.operands:
+            return f"{self.path} {self.operands}"
         arguments = (_format_argument(param) for param in self._parameters() if not param.flags)
         required = (
             f"{param} {param.metavar}"
@@ -77,7 +87,7 @@ class Syntax(NamedTuple):
     def summary(self) -> str:
         """The first line of the command's help, as a lower-case phrase without its options."""
         summary = re.split("; (?:add )?--", self.definition.summary)[0].removesuffix(".")
-        return summary[0].lower() + summary[1:]
+        return self.description or summary[0].lower() + summary[1:]
 
     @property
     def flags(self) -> list[str]:
@@ -106,6 +116,7 @@ def parse_line(words: Sequence[str], syntaxes: Collection[Syntax], cluster: str)
     if "help" in given:
         raise InvalidRequestError(syntax.summary, hint=" ".join((usage, *syntax.flags)))
     values = command.parse_arguments(rest, given)
+    command.reject_substituted_dash(rest, given)
     if given.pop("cluster", [cluster])[-1] != cluster:
         raise other_cluster_error(cluster)
     options: list[str] = []
@@ -116,7 +127,7 @@ def parse_line(words: Sequence[str], syntaxes: Collection[Syntax], cluster: str)
             raise shell_only_error(f"{command.path} {param}", words, cluster)
         if param.flags:
             options += [str(param)] if param.kind is bool else [str(param), given[param.name][-1]]
-    return CommandLine(command.path, values, tuple(options))
+    return CommandLine(command.path, values, tuple(options), bool(given.get(AFTER_OPTIONS)))
 
 
 def check_capabilities(engine: Engine, words: Sequence[str]) -> Command:

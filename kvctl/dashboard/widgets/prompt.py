@@ -22,7 +22,9 @@ from textual.suggester import Suggester
 from textual.widget import Widget
 from textual.widgets import Input, Static
 
-from kvctl.text.width import MARKS_MAX, cell_width, stabilize_width
+from kvctl.text.escaping import shell_quote
+from kvctl.text.typed_commands import ends_in_quotes, strip_blanks
+from kvctl.text.width import cell_width, stabilize_width
 
 PLACEHOLDER = "?"
 COMMAND_LABEL = ":"
@@ -50,25 +52,36 @@ class TextField(Input):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self._complete: Completer = _no_completion
-        self.receive_lines: Callable[[list[str]], None] | None = None
-        """The receiver of a paste with several lines. If None, such a paste is rejected."""
+        self.receive_script: Callable[[str], None] | None = None
+        """The receiver of pasted commands, if this field holds a command."""
 
     def _on_paste(self, event: Paste) -> None:
-        """Handle line breaks, because `Input` would silently keep only the first line."""
-        pasted = [line for line in event.text.splitlines() if line.strip()]
-        if len(pasted) <= 1:
-            event.text = pasted[0] if pasted else event.text
-            return  # Textual calls the base class's handler next.
+        """Replace the handler of `Input`, which would silently keep only the first line."""
         event.stop()
         event.prevent_default()
-        if self.receive_lines is None:
-            self.notify(
-                f"cannot paste {len(pasted)} lines into a one-line field", severity="warning"
-            )
-            return
+        self._paste(pasted_text(event))
+
+    def action_paste(self) -> None:
+        self._paste(self.app.clipboard)
+
+    def _paste(self, text: str) -> None:
+        """Insert text. Several lines are a script in an empty prompt, or else one argument."""
         start, end = sorted(self.selection)
-        text = self.value[:start] + event.text + self.value[end:]
-        self.receive_lines([line.strip() for line in text.splitlines() if line.strip()])
+        before, line = self.value[:start], text.strip("\n")
+        is_alone = not strip_blanks(before + self.value[end:])
+        if self.receive_script and ends_in_quotes(before):
+            self.replace(text, start, end)
+        elif "\n" not in line:
+            self.replace(line, start, end)
+            if line != text and not (is_alone and self.receive_script):
+                self.notify("pasted one line, without its line break")
+        elif self.receive_script is None:
+            count = line.count("\n") + 1
+            self.notify(f"cannot paste {count} lines into a one-line field", severity="warning")
+        elif is_alone:
+            self.receive_script(text)
+        else:
+            self.replace(shell_quote(text), start, end)
 
     def set_completer(self, complete: Completer) -> None:
         """Use `complete` for inline suggestions and tab completion."""
@@ -123,11 +136,12 @@ def mask_undrawable(text: str) -> str:
 
     The result has the same number of characters as `text`.
     """
-    masked = ""
-    for char in text:
-        before = masked[-MARKS_MAX - 1 :]
-        masked += char if stabilize_width(before + char).endswith(char) else PLACEHOLDER
-    return masked
+    return stabilize_width(text, lambda _: PLACEHOLDER)
+
+
+def pasted_text(event: Paste) -> str:
+    """Return the text of a paste with LF line endings. Terminals send carriage returns instead."""
+    return event.text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 HISTORY_LINES_MAX = 100
@@ -154,11 +168,11 @@ class PromptLine(Horizontal):
     ]
 
     class CommandsPasted(Message):
-        """A message posted when several lines are pasted into the command prompt."""
+        """A message posted when several lines are pasted into the empty command prompt."""
 
-        def __init__(self, lines: list[str]) -> None:
+        def __init__(self, script: str) -> None:
             super().__init__()
-            self.lines = lines
+            self.script = script
 
     def __init__(self) -> None:
         super().__init__(id="prompt")
@@ -203,7 +217,7 @@ class PromptLine(Horizontal):
         self.query_one("#prompt-label", Static).update(label)
         field = self.query_one(TextField)
         field.set_completer(complete)
-        field.receive_lines = self._submit_lines if label == COMMAND_LABEL else None
+        field.receive_script = self._submit_script if label == COMMAND_LABEL else None
         self._set_text(value)
         self._set_open(True)
         self.screen.set_focus(field)
@@ -226,21 +240,21 @@ class PromptLine(Horizontal):
         """Pass the partial input to the callback of a live prompt."""
         event.stop()
         if self.display and self._restore_text is not None:
-            self._callback(event.value.strip())
+            self._callback(strip_blanks(event.value))
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         """Add the line to the history, close the prompt and call the callback."""
         event.stop()
-        text = event.value if self._keeps_spaces else event.value.strip()
+        text = event.value if self._keeps_spaces else strip_blanks(event.value)
         if text:
             others = [line for line in self._history[self._label] if line != text]
             self._history[self._label] = [*others, text][-HISTORY_LINES_MAX:]
         self._close()
         self._callback(text)
 
-    def _submit_lines(self, lines: list[str]) -> None:
+    def _submit_script(self, script: str) -> None:
         self._close()
-        self.post_message(self.CommandsPasted(lines))
+        self.post_message(self.CommandsPasted(script))
 
     def on_descendant_blur(self) -> None:
         """Cancel when the user clicks elsewhere, because typed keys no longer reach the prompt.

@@ -10,7 +10,7 @@ from kvctl.cli.commands import delete_prefix
 from kvctl.cli.commands.schema import build_schema
 from kvctl.cli.context import Invocation
 from kvctl.cli.global_options import GlobalOptions
-from kvctl.dashboard.actions.commands import resolve_typed
+from kvctl.dashboard.actions.commands import resolve_command
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, view_after
 
 
@@ -123,8 +123,8 @@ def test_the_dashboard_prompt_runs_the_operations() -> None:
     invocation = Invocation(GlobalOptions())
 
     def prompt(line):
-        name, *words = line.split()
-        return resolve_typed(view_after(*all_up()), name, words).perform(invocation.engine).message
+        action = resolve_command(view_after(*all_up()), *line.split())
+        return action.perform(invocation.engine).message
 
     assert "total -2" in prompt("incr prompt:n --by -2")
     assert "2 elements added" in prompt("set add prompt:s -- a -b")

@@ -13,7 +13,7 @@ from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.registration import all_commands
 from kvctl.cli.registry import COMMANDS as CLI_COMMANDS
 from kvctl.cli.registry import SECTIONS
-from kvctl.dashboard.actions.commands import COMMANDS, ClusterCommand, resolve_typed
+from kvctl.dashboard.actions.commands import COMMANDS, ClusterCommand, resolve_command
 from kvctl.transfer.backup import write_backup
 from tests.cli.cli_run import Command
 from tests.cli.options.effects import Outcome
@@ -122,7 +122,7 @@ def test_dashboard_prompt(
     name, *arguments = prepare(row, simulated)
     calls = record_calls(monkeypatch)
     view = view_after(cluster_observation(CONFIG.names))
-    result = resolve_typed(view, name, arguments).perform(simulated.engine)
+    result = resolve_command(view, name, *arguments).perform(simulated.engine)
     if result.follow_up and row.option != "--plan":  # The user confirms.
         result.follow_up.perform(simulated.engine)
     if name == "reset":  # Only its background task reaches the engine.

@@ -23,8 +23,8 @@ async def paste(dashboard: Dashboard, key: str, text: str) -> None:
     await dashboard.settle()
 
 
-async def paste_commands(dashboard: Dashboard, text: str, key: str = "colon") -> None:
-    await paste(dashboard, key, text)
+async def paste_commands(dashboard: Dashboard, text: str) -> None:
+    await paste(dashboard, "colon", text)
     await dashboard.until(lambda: "in order?" in dashboard.text)
 
 
@@ -35,6 +35,8 @@ def test_pasted_commands_run_in_order_until_one_fails() -> None:
         await dashboard.play(("n", None, "canceled"))
         await paste_commands(dashboard, "kvctl kill n2\r\n\r\n# comment\rnodes\nstart n2\n")
         await dashboard.play(("y", [("kill", "n2"), ("start", "n2")], "ran 3 pasted commands"))
+        await paste(dashboard, "colon", "kill n2\nput k #v")
+        await dashboard.play(("", None, "nothing was run; pasted line 2"))
         await paste_commands(dashboard, "heal f1\nbogus\nkill n1")
         await dashboard.play(("y", ("heal", "f1"), "command 2 of 3; unknown command 'bogus'"))
 
@@ -53,13 +55,25 @@ def test_pasted_commands_run_in_order_until_one_fails() -> None:
 @pytest.mark.ci
 def test_a_one_line_field_accepts_one_line_and_rejects_more() -> None:
     async def scenario(dashboard: Dashboard) -> None:
+        def notices() -> list[str]:
+            return [call.args[0] for call in notify.call_args_list]
+
+        notify = vars(dashboard.app)["notify"] = mock.Mock()
         field = dashboard.app.query_one("#prompt-input", Input)
         await paste(dashboard, "slash", "n1\nn2")
         assert field.value == ""
-        assert "cannot paste 2 lines" in next(iter(dashboard.app._notifications)).message
+        assert "cannot paste 2 lines" in notices()[0]
         await dashboard.press("escape")
         await paste(dashboard, "colon", "\nkill n2\n")
         assert (field.value, dashboard.cluster.calls) == ("kill n2", [])
+        assert len(notices()) == 1, "a command's line end needs no notice"
+        await paste(dashboard, "space", "n3\n")
+        assert field.value == "kill n2 n3" and "without its line break" in notices()[-1]
+        await dashboard.press("escape")
+        await paste(dashboard, "\N{NO-BREAK SPACE}", "kill n2")
+        await dashboard.until(lambda: "  kill n2" in dashboard.text)
+        await paste(dashboard, "left", "y")
+        assert "nothing was pasted" in notices()[-1]
 
     run_dashboard(scenario, *busy_cluster())
 
@@ -71,11 +85,17 @@ def test_the_lab_runs_pasted_steps_and_has_keys_for_get_and_the_next_puzzle(tmp_
     app = create_puzzle_app(attempt, PuzzleProgress(tmp_path), paints_per_s=0)
 
     async def scenario(lab: Dashboard) -> None:
-        await paste_commands(lab, "cart apples\nsettle\ncrash n9\nsettle", key="p")
+        await paste_commands(lab, "put cart \\\n apples\nsettle # all\ncrash n9\nsettle")
         await lab.play(("y", None, "stopped at command 3 of 4"))
+        await lab.play((r":put dir C:\temp", None, r"'C:\temp'"), (":get a #b", None, "'#b'"))
+        assert attempt.run.lines[0] == "put cart apples"
         await lab.press("r")
         await lab.type("cart")
         assert [line.split()[0] for line in attempt.run.lines] == ["put", "settle", "get"]
+        await lab.press("p", "k")
+        await paste(lab, "space", "a\nb")
+        await lab.press("enter")
+        assert attempt.run.lines[-1] == r"put k $'a\nb'"
         await lab.press("n")
         assert "not solved yet" in lab.text
         await lab.press("n")

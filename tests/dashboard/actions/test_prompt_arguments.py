@@ -10,7 +10,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from kvctl.dashboard.actions.commands import COMMANDS, ClusterCommand
+from kvctl.dashboard.actions.commands import COMMANDS, ClusterCommand, usages
 from kvctl.dashboard.actions.syntax import Syntax
 from kvctl.dashboard.command_line import parse_command
 from kvctl.dashboard.pages import PAGES, UNNUMBERED_PAGES
@@ -84,6 +84,23 @@ def test_no_argument_is_ignored(path: str) -> None:
             if effect_of(f"{line} {extra}") == plain:
                 ignored.append(extra)
     assert not ignored
+
+
+def usage_forms(usage: str) -> Iterator[str]:
+    """Yield the shortest and the longest command that a usage line describes."""
+    samples = {
+        **{"NODE...": "n1 n2", "NODE,...": "n1,n2", "NODE NODE": "n1 n2", "NODE": "n1"},
+        **{"KEY...": "a b", "LINK...": "n1>n2 n2>n3", "NAME=VALUE...": "r=1 w=3"},
+        **{"DURATION": "1s", "hold|release": "hold", "N": "2", "C": "2"},
+    }
+    for form in (re.sub(r"\[.*?\]", "", usage), re.sub(r"[][]", "", usage)):
+        yield re.sub(r"NODE NODE|\S+", lambda word: samples.get(word[0], word[0]), form)
+
+
+@pytest.mark.parametrize("usage", [usage for usage, _ in usages()])
+def test_the_help_lists_only_forms_that_are_accepted(usage: str) -> None:
+    for form in usage_forms(usage):
+        parse_command(form, VIEW, PAGE_NAMES)
 
 
 @pytest.mark.slow

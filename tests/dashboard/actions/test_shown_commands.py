@@ -78,11 +78,11 @@ def key_actions(key: str, value: str) -> list[tuple[Action, dict[str, object]]]:
     versions = (SiblingVersion(("n1", 1), value), SiblingVersion(("n2", 1), f"{value}\n"))
     conflict = KeyConflict(key, (("n1", 1), ("n2", 1)), versions)
     resolve_values = {"command": "resolve", "key": key}
-    put = action_for("put", key, f"{value}.")  # a dash alone is standard input
+    put = action_for("put", "--", key, f"{value}.")  # a dash alone is standard input
     return [
         (put, {"command": "put", "key": key, "value": f"{value}."}),
-        (action_for("get", key), {"command": "get", "keys": [key]}),
-        (action_for("del", key), {"command": "del", "key": key}),
+        (action_for("get", "--", key), {"command": "get", "keys": [key]}),
+        (action_for("del", "--", key), {"command": "del", "key": key}),
         (resolve.keep_sibling(conflict, ("n2", 1)), {**resolve_values, "pick": "n2:1"}),
         (
             resolve.merge_siblings(conflict),
@@ -100,8 +100,8 @@ def test_every_action_command_parses_the_same_in_cli_and_dashboard(cluster: str 
         *("partition n1,n2 n3", "link n1>n2 --drop", "heal", "heal f1", "node add --dc b"),
         *("node rm n2", "config set r=1 w=3 mode=strict", "hints hold", "hints release"),
         *("handoff", "handoff n1", "merkle n1 n2", "repair", "repair n1,n2", "restart --all"),
-        *("link n1>n2 --delay 100ms", "isolate n1 --in --for 5s", "kill n2 --for 5s", "put k -5"),
-        *("merkle n1,n2", "put k v -w 3", "get -r 1 -- -k"),
+        *("link n1>n2 --delay 100ms", "isolate n1 --in --for 5s", "kill n2 --for 5s"),
+        *("put k -- -5", "put k v -w 3", "get -r 1 -- -k"),
     ):
         action = parse_command(line, VIEW, ())
         assert isinstance(action, Action)
@@ -215,7 +215,7 @@ def test_command_is_omitted_if_a_shell_cannot_express_it() -> None:
         ("put k", "missing argument VALUE"),
         ("config set r=x", "r must be a positive integer"),
         ("node rm n1,n2", "exactly one node"),
-        ("merkle n1 n1", "missing argument NODE"),
+        ("merkle n1", "missing argument NODE"),
         ("link n1>n2", "no effect specified"),
         ("link n1>n2 --delay soon", "--delay"),
         ("kill n1 --fro 5s", "unknown option --fro"),

@@ -10,7 +10,6 @@ from typing import ClassVar
 
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.events import Paste
 
 from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.actions.example_conflict import KEY_PREFIX, SIBLINGS_HINT, choose_coordinators
@@ -25,7 +24,6 @@ from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
-from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.errors import HomeError
 from kvctl.extensions.lab.puzzles.puzzle import Puzzle
 from kvctl.extensions.lab.steps.session import Run
@@ -128,12 +126,6 @@ class LabApp(KvctlApp):
             self.action_step(event.line)
         else:
             self.action_type_step(f"{event.line} ")
-
-    def on_paste(self, event: Paste) -> None:
-        """Offer to run steps that are pasted while the prompt is closed."""
-        lines = [line.strip() for line in event.text.splitlines() if line.strip()]
-        if lines and not is_typing(self) and len(self.screen_stack) == 1:
-            self.post_message(PromptLine.CommandsPasted(lines))
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Enable the arrow keys for undo and redo, as when replaying a recording."""

@@ -14,11 +14,12 @@ from kvctl.dashboard.export import create_file
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import BAD, OK
 from kvctl.extensions.lab.steps.grammar import STEPS
+from kvctl.extensions.lab.steps.in_flight import quote_arg
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.tui.mode import LabMode
 from kvctl.extensions.lab.tui.step_runner import StepRunner
 from kvctl.text.command_hints import command_line
-from kvctl.text.shell_script import split_command_line
+from kvctl.text.typed_commands import split_typed_command
 from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")
@@ -61,7 +62,14 @@ class LabInterpreter:
         on_done(self._run(text))
 
     def _run(self, text: str) -> bool:
-        first, _, rest = text.partition(" ")
+        try:
+            words = split_typed_command(text)
+        except StoreError as error:
+            self._app.status.show_error(error)
+            return False
+        if not text.isprintable():  # A saved script has one step per line.
+            text = " ".join(map(quote_arg, words))
+        first = text.partition(" ")[0]
         if text in self._mode.commands:
             _, handler = self._mode.commands[text]
             handler()
@@ -71,7 +79,7 @@ class LabInterpreter:
         elif first in _KEY_COMMANDS:
             return self._inspect(text)
         elif first == "save":
-            return self._save(rest)
+            return self._save(" ".join(words[1:]))
         elif text in ("quit", "q"):
             self._app.exit()
         elif text:
@@ -87,12 +95,7 @@ class LabInterpreter:
         self._app.call_next(self._app.run_action, action)
         return True
 
-    def _save(self, argument: str) -> bool:
-        try:
-            path = " ".join(split_command_line(argument))
-        except StoreError as error:
-            self._app.status.show_error(error)
-            return False
+    def _save(self, path: str) -> bool:
         if _NUL_OR_INVALID_UTF8.search(path):
             self._app.status.show(f"invalid file name '{path}'", BAD, "use UTF-8 text without NUL")
             return False
