@@ -55,6 +55,9 @@ class KeyEditor(EditDialog):
             return
         yield Horizontal(WrappedText("TTL "), self._ttl, WrappedText(Text(self._ttl_help, DIM)))
 
+    def on_input_changed(self) -> None:
+        self.withdraw_warning()
+
     def on_input_submitted(self) -> None:
         self.action_write()
 
@@ -62,7 +65,7 @@ class KeyEditor(EditDialog):
         try:
             parse_ttl_field(self.ttl)
             if self._data_type == "counter":
-                typed_edits.parse_total(self._area.text.encode())
+                typed_edits.parse_total(self._area.value.encode())
         except InvalidRequestError as error:
             self.show_warning(error.message)
             self.set_focus(self._area if self._data_type == "counter" else self._ttl)

@@ -5,6 +5,7 @@ Building blocks:
 * `fixed_table`: a table that draws only its visible rows. `sorted_table` adds sorting and following
   of new rows.
 * `wrapped_text`: text that is safe to draw. `advice_text` keeps its commands on one line.
+* `value_area`: a text area that holds any text, including what cannot be drawn.
 * `whole_numbers`: where to truncate text without cutting a number.
 * `glyphs`: symbols and colors. `terminal_compat` adapts them to limited terminals.
 * `key_hints`: key bindings and clickable key hints.

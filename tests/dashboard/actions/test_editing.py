@@ -1,100 +1,74 @@
-"""Tests for the value editor, which must save unedited text byte for byte."""
+"""Tests for the value editor, which must save exactly the text that it holds."""
 
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
-from textual.document._document import Document
 from textual.events import Paste
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
-from kvctl.dashboard.dialogs.edit import (
-    EditDialog,
-    SteadyTextArea,
-    WrittenFormError,
-    escape_text,
-    needs_escaping,
-    unescape_text,
-)
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
 
-SPECIAL_SEQUENCES = (
-    "\n",
-    "\r\n",
-    "\r",
-    "\u2028",
-    "\u2029",
-    "\f",
-    "\v",
-    "\x85",
-    "\x1c",
-    "\t",
-    "\\",
-    "\\n",
-)
-texts = st.lists(
-    st.one_of(st.text(max_size=5), st.sampled_from(SPECIAL_SEQUENCES), st.sampled_from(KEYS)),
-    max_size=8,
-).map("".join)
+pytestmark = pytest.mark.ci
+
+HEART = "\N{HEAVY BLACK HEART}\N{VARIATION SELECTOR-16}"
+EVERY_SEPARATOR = "a\nb\r\nc\rd\u2028\u2029\f\v\x85\x1c\t\U00040000\n"
+EDITS = [
+    *((text, "", text) for text in (EVERY_SEPARATOR, r"C:\temp\x41", "".join(KEYS))),
+    ('"C:\\new", "größe"', "x", 'x"C:\\new", "größe"'),
+    ("one\r\ntwo\u2028\\", "x down end backslash t", "xone\r\ntwo\u2028\\\\t"),
+    ("", "paste:a\rb\r\nc\n", "a\nb\nc\n"),
+    ("q\r", "paste:a\u2028\x1b[2J\\n", "a\u2028\x1b[2J\\nq\r"),
+    (f"{HEART}\u00a0", "end backspace", HEART),
+    (f"{HEART}\u00a0", "end backspace ctrl+z", f"{HEART}\u00a0"),
+    ("e\u0301x", "delete", "\u0301x"),
+    ("\ra", "shift+right ctrl+x end ctrl+v", "a\r"),
+    ("\u00a0a", "shift+right ctrl+c end ctrl+v", "\u00a0a\u00a0"),
+]
+"""The stored text, the keys to press, and the text that must be saved."""
 
 
-@pytest.mark.ci
-@given(texts)
-def test_any_text_round_trips_through_the_editor(text: str) -> None:
-    if needs_escaping(text):
-        escaped = escape_text(text)
-        assert not needs_escaping(escaped)
-        assert unescape_text(Document(escaped).text) == text
-    else:
-        assert Document(text).text == text
+async def open_editor(dashboard: Dashboard, text: str, number: int = 0) -> None:
+    dashboard.cluster.stored = {("n1", 1): b"", ("n2", 1): None}
+    versions = (SiblingVersion(("n1", 1), text), SiblingVersion(("n2", 1), None))
+    conflict = KeyConflict("k", (("n1", 1), ("n2", 1)), versions)
+    await dashboard.press("3")
+    await dashboard.observe(ConflictScan(NOW_MS + number, (conflict,)))
+    await dashboard.press("e")
 
 
-EDITS = {
-    "untouched": ("mixed\nends\r\nin\rone\n", "", "mixed\nends\r\nin\rone\n"),
-    "untouched, no escapes": (r"C:\temp\x41", "", r"C:\temp\x41"),
-    "changed": ('"C:\\new", "größe"', "x", 'x"C:\\new", "größe"'),
-    "changed, with escapes": ("one\r\ntwo\u2028\\", "x down end y", "xone\r\ntwo\u2028\\y"),
-    "pasted": ("", "paste:a\rb\r\nc\n", "a\nb\nc\n"),
-    "pasted unsupported text": ("", "paste:\u2028", ""),
-    "pasted, with escapes": ("q\r", "paste:a\u2028\x1b[2J", "a\u2028\x1b[2Jq\r"),
-}
-
-
-@pytest.mark.ci
 def test_editor_changes_only_the_edited_text() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        dashboard.cluster.stored = {("n1", 1): b"", ("n2", 1): None}
-        await dashboard.press("3")
-        for number, (name, (before, keys, after)) in enumerate(EDITS.items()):
-            versions = (SiblingVersion(("n1", 1), before), SiblingVersion(("n2", 1), None))
-            conflict = KeyConflict("k", (("n1", 1), ("n2", 1)), versions)
-            await dashboard.observe(ConflictScan(NOW_MS + number, (conflict,)))
-            await dashboard.press("e")
-            area = dashboard.app.screen.query_one(SteadyTextArea)
-            assert area.text == (escape_text(before) if needs_escaping(before) else before)
+        for number, (before, keys, after) in enumerate(EDITS):
+            await open_editor(dashboard, before, number)
             if keys.startswith("paste:"):
                 dashboard.app.post_message(Paste(keys.removeprefix("paste:")))
-                await dashboard.pilot.pause()
-                assert ("cannot insert text" in dashboard.text) == (after == ""), name
+                await dashboard.settle()
             else:
                 await dashboard.press(*keys.split())
             assert misrendered_lines(dashboard.lines, 120) == []
             await dashboard.press("ctrl+s")
             await dashboard.until(lambda: dashboard.cluster.calls)
-            assert dashboard.cluster.calls.pop()[-1] == after.encode(), name
-
-        await dashboard.press("e")
-        assert "Type \\\\ for a backslash" in dashboard.text
-        await dashboard.press("backslash", "ctrl+s")
-        assert isinstance(dashboard.app.screen, EditDialog)
-        assert "invalid escape sequence" in dashboard.text and dashboard.cluster.calls == []
+            assert dashboard.cluster.calls.pop()[-1] == after.encode(), keys
 
     run_dashboard(scenario, *busy_cluster())
 
 
-@pytest.mark.parametrize("form", ["\\", "\\q", "\\x1", "\\u12", "\\Uffffffff", "\\ud800", "a\\\nb"])
-def test_incomplete_escape_sequence_is_rejected(form: str) -> None:
-    with pytest.raises(WrittenFormError, match="invalid escape sequence"):
-        unescape_text(form)
+def test_placeholders_are_marked_and_explained_while_there_are_any() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await open_editor(dashboard, "why?\te\u00a0")
+        assert "cannot be drawn" in dashboard.text and "why?    e?" in dashboard.text
+        y, line = next(row for row in enumerate(dashboard.lines) if "why?" in row[1])
+        styles = (
+            dashboard.app.screen.get_style_at(x, y) for x in (line.find("?"), line.rfind("?"))
+        )
+        assert [bool(style.underline) for style in styles] == [False, True]
+        await dashboard.press("end", "left")
+        assert "NO-BREAK SPACE" in dashboard.text
+        await dashboard.press("delete", "ctrl+c")
+        assert "stands for" not in dashboard.text and "no text is selected" in dashboard.text
+        dashboard.app.post_message(Paste("\u0301"))
+        await dashboard.until(lambda: "e\u0301" in dashboard.text)
+        assert "stands for" not in dashboard.text and "no text is selected" not in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster())

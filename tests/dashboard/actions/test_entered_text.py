@@ -1,0 +1,95 @@
+"""Tests that text is stored as it was typed or pasted, or else refused."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator
+from random import Random
+
+import pytest
+from textual._xterm_parser import XTermParser
+
+from tests.dashboard.actions.test_editing import open_editor
+from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.pages.hostile_text import misrendered_lines
+
+pytestmark = pytest.mark.ci
+
+FRAGMENTS = (
+    *("a", "temp", "n", " ", "\n", "\\", "#", "हिंदी", "中", "\u0301", "e\u0301\u0302\u0303\u0304"),
+    *("\u2764\ufe0f", "👨\u200d👩\u200d👧", "🇮🇳", "👍🏽", "\u00a0", "\u200c", "\u3000", "\u2028"),
+)
+ENTER, SAVE = "\r", "\x13"
+
+
+def texts(seed: int, count: int) -> Iterator[str]:
+    random = Random(seed)
+    for _ in range(count):
+        yield "".join(random.choices(FRAGMENTS, k=random.randint(1, 7)))
+
+
+def typed(text: str) -> str:
+    return text.replace("\n", ENTER)
+
+
+def pasted(text: str) -> str:
+    return f"\x1b[200~{typed(text)}\x1b[201~"
+
+
+def send(dashboard: Dashboard, data: str) -> None:
+    """Deliver the events that Textual makes of a terminal's input."""
+    for event in XTermParser().feed(data):
+        dashboard.app.post_message(event)
+
+
+async def stored_by(dashboard: Dashboard, data: str) -> str | None:
+    """Send input, and return the value that it writes, or None if it is refused."""
+    dashboard.app.status.show("")
+    send(dashboard, data)
+    await dashboard.until(lambda: dashboard.notice and "in progress" not in dashboard.notice)
+    return dashboard.cluster.calls.pop()[-1].decode() if dashboard.cluster.calls else None
+
+
+@pytest.mark.parametrize("enter", [typed, pasted])
+def test_the_editor_stores_any_text(enter: Callable[[str], str]) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for number, text in enumerate(texts(1, 12)):
+            await open_editor(dashboard, "", number)
+            assert await stored_by(dashboard, enter(text * 2) + SAVE) == text * 2
+            assert misrendered_lines(dashboard.lines, 120) == []
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_the_prompt_stores_any_text_in_quotes() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for text in texts(2, 12):
+            assert await stored_by(dashboard, f":put k '{pasted(text)}'{ENTER}") == text
+            line = text.replace("\n", "")
+            assert await stored_by(dashboard, f":put k {shlex.quote(line)}{ENTER}") == line
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_the_prompt_stores_several_pasted_lines_as_one_value() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for first, second in zip(texts(3, 10), texts(4, 10), strict=True):
+            text = f"{first}'\n\"{second}"
+            assert await stored_by(dashboard, f":put k {pasted(text)}{ENTER}") == text
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_the_prompt_stores_an_unquoted_word_whole_or_refuses_it() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        was_stored = set()
+        for text in texts(5, 20):
+            word = text.replace(" ", "").replace("\n", "") or "a"
+            if "\\\\" in word or "\\#" in word:  # These backslashes are deliberate quoting.
+                continue
+            stored = await stored_by(dashboard, f":put k {word}{ENTER}")
+            assert stored == (None if "\\" in word or word.startswith("#") else word)
+            was_stored.add(stored is not None)
+        assert was_stored == {False, True}
+
+    run_dashboard(scenario, *busy_cluster())
