@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from msgspec.structs import replace
 from textual.actions import ActionParseResult, SkipAction
 from textual.app import ComposeResult, SystemCommand
 from textual.binding import BindingType
@@ -37,7 +38,7 @@ from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.defects import DefectError
 from kvctl.dashboard.dialogs.common import EndDemoDialog
-from kvctl.dashboard.exit_report import ExitReport, ExitWarning
+from kvctl.dashboard.exit_report import ExitReport
 from kvctl.dashboard.export import copy_rows, save_screenshot
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import Clock, Feed
@@ -72,7 +73,6 @@ if TYPE_CHECKING:
     from kvctl.dashboard.node_queries import Lookups
     from kvctl.engine.base import Engine
 
-SAVED_WARNING_TIMEOUT_S = 120.0
 _PRIORITY_ACTIONS = (
     *("command", "filter", "walk", "inspect_selected", "quorum"),
     *("seek", "tell_of_k", "browse", "link", "turn_narration"),
@@ -93,13 +93,14 @@ class KvctlApp(TerminalApp):
     starts_in_slow_motion = False
     """Whether to turn slow motion on at startup. Set this before running the application."""
     exit_report: ExitReport | None = None
-    """The receiver of the warnings about unfinished work. Set this before running, too."""
+    """The receiver of the notices about unfinished work. Set this before running, too."""
     HORIZONTAL_BREAKPOINTS = WIDTHS
     VERTICAL_BREAKPOINTS = HEIGHTS
     CSS = """
     Screen { background: $background; }
     ModalScreen { background: $background 50%; }
     Static { link-style: none; link-style-hover: reverse; link-background-hover: $background; }
+    ToastRack { margin-bottom: 4; }
     #header { dock: top; background: $panel; }
     #pages { height: 1fr; layers: default cover; }
     #page-defect { display: none; layer: cover; height: 1fr; background: $background; }
@@ -287,23 +288,13 @@ class KvctlApp(TerminalApp):
             self.run_essential_worker(self.painter.run(self._paints_per_s), name="paints")
             self.run_essential_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
             self.set_interval(POLL_INTERVAL_S, self.slow_motion.poll)
-            self.set_interval(POLL_INTERVAL_S, self._show_saved_warnings)
+            if self.exit_report is not None:
+                self.set_interval(POLL_INTERVAL_S, partial(self.exit_report.show_saved, self))
         if self.starts_in_slow_motion:
             self.run_worker(self.slow_motion.start(), name="slow motion")
         self.page.focus_main_widget()
         self.monitor.warn_if_truncated()
         self.call_after_refresh(self.paint)
-
-    def _show_saved_warnings(self) -> None:
-        """Show what an earlier dashboard left undone. After a reload, it ends beside this one."""
-        for warning in self.exit_report.take_saved() if self.exit_report else ():
-            self.notify(
-                "; ".join(filter(None, (warning.message, warning.hint))),
-                title="from an earlier dashboard",
-                severity="warning",
-                timeout=SAVED_WARNING_TIMEOUT_S,
-                markup=False,
-            )
 
     def on_unmount(self) -> None:
         self.slow_motion.close()
@@ -314,7 +305,7 @@ class KvctlApp(TerminalApp):
         left = [*self.actions.finish(report.announce if report else lambda _: None)]
         left += (*self._pasted_commands.finish(), *self.traffic.finish())
         if report is not None:
-            report.warn([ExitWarning(item.message, advice(item.hint)) for item in left])
+            report.deliver([replace(item, hint=advice(item.hint)) for item in left])
 
     def on_prompt_line_commands_pasted(self, event: PromptLine.CommandsPasted) -> None:
         self.run_worker(self._pasted_commands.run(event.script))

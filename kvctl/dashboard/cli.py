@@ -39,6 +39,7 @@ from kvctl.errors import ExitCode
 from kvctl.paths import cluster_directory, home_directory
 from kvctl.paths.selection import is_temporary_home
 from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
+from kvctl.text.command_hints import command_line
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.storage.disk.durable_file import create_private
@@ -85,7 +86,8 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
     """Monitor the cluster and inject faults in a terminal UI.
 
     Press 1 to 8 to switch pages, Enter to list the available actions, ? for help and key bindings,
-    and q to quit. The cluster keeps running after you quit.
+    and q to quit. The cluster keeps running after you quit. With --web, the command prints the URL
+    to open on standard output.
 
     Examples:
       kvctl dashboard
@@ -130,7 +132,7 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
 
 
 def _serve(run: Invocation, options: DashboardOptions, command: str, cluster: str) -> None:
-    """Serve `command` to browsers, then print the warnings that no tab has shown."""
+    """Serve `command` to browsers, then print the notices that no tab has shown."""
     title = f"kvctl dashboard: {options.replay or cluster}"
 
     def check() -> None:
@@ -145,18 +147,37 @@ def _serve(run: Invocation, options: DashboardOptions, command: str, cluster: st
             raise
 
     def announce(url: str) -> None:
-        run.out.note(f"serving {title} at {url} (press Ctrl+C to stop)")
+        run.out.item({"url": url}, url)
+        run.out.note(f"serving {title} (press Ctrl+C to stop)")
         if not (options.writable or options.read_only or options.replay):
             run.out.note("the dashboard is read-only; add --writable to allow changes")
 
     check()
     try:
         serve(
-            command, port=options.port or DEFAULT_PORT, title=title, check=check, announce=announce
+            command,
+            port=options.port or DEFAULT_PORT,
+            title=title,
+            restart_command=_restart_command(options, cluster),
+            check=check,
+            announce=announce,
         )
     finally:
         report = _exit_report(run, cluster)
-        report.warn(report.take_saved())
+        report.deliver(report.take_saved())
+
+
+def _restart_command(options: DashboardOptions, cluster: str) -> str:
+    """Return the command that serves this dashboard again, or "" if no shell can reach it."""
+    if cluster and is_temporary_home():
+        return ""
+    replay = options.replay and options.replay.absolute()
+    values = {"--port": options.port, "--keyspace": options.keyspace, "--replay": replay}
+    words = ["dashboard", "--web"]
+    if options.writable and not options.read_only:
+        words.append("--writable")
+    words += (word for flag, value in values.items() if value for word in (flag, str(value)))
+    return command_line(words, redact_url(cluster))
 
 
 def _check_cluster(engine: Engine, keyspace: str | None) -> str:

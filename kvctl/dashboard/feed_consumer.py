@@ -21,6 +21,7 @@ from kvctl.dashboard.model.explanations import other_versions
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import OK, WARN
 from kvctl.dashboard.widgets.replay_control import change_speed
+from kvctl.errors import ClusterNotFoundError
 from kvctl.text.node_names import describe_outdated_nodes
 from kvctl_node import VERSION
 
@@ -45,6 +46,8 @@ class FeedMonitor:
         self.observed_while_frozen = 0
         self.problem = ""
         """The feed's error message, until the next observation arrives."""
+        self.is_deleted = False
+        """Whether the problem is that the cluster no longer exists."""
         self._status = status
         self._recorder = recorder
         self._recreation_callbacks: list[Callable[[], None]] = []
@@ -85,8 +88,16 @@ class FeedMonitor:
                 await self.feed.run(self)
                 return
             except FeedError as error:
-                self.problem = error.message
+                self._on_failure(error)
                 await asyncio.sleep(FEED_RETRY_S)
+
+    def _on_failure(self, error: FeedError) -> None:
+        if self.is_deleted:  # Any further error is a consequence.
+            return
+        self.problem = error.message
+        if isinstance(error.__cause__, ClusterNotFoundError):
+            self.is_deleted = True
+            self._status.show("")
 
     def observe(self, observation: Observation) -> None:
         """Apply an observation from the feed."""
@@ -129,7 +140,7 @@ class FeedMonitor:
             is_healed = self.view.assessment.links.cut and not view.assessment.links.cut
             view = msgspec.structs.replace(view, side_letters={} if is_healed else letters)
         self.view = view
-        self.problem = ""
+        self.problem, self.is_deleted = "", False
 
     def toggle_freeze(self) -> None:
         """Freeze or unfreeze the display. In a replay, pause or resume playback."""

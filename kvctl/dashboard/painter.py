@@ -2,6 +2,7 @@
 
 The page is painted on a timer and after every action, but only if the render context or the page
 has changed. If a bug interrupts that, a notice covers the page until a later paint succeeds.
+Another notice covers it while the cluster does not exist.
 """
 
 from __future__ import annotations
@@ -153,16 +154,24 @@ class Painter:
             self._app.query_one(ReplayBar).paint()
 
     def _cover_page(self, page: Page, defect: DefectError | None) -> None:
-        """Hide a page that a bug has left out of date, or show it again.
+        """Hide a page that a bug or the cluster's deletion has left out of date, or show it again.
 
         The page keeps its layout and its focus, so the next attempt to paint it can succeed.
         """
         cover = self._app.query_one("#page-defect", WrappedText)
-        cover.display = defect is not None
-        if defect is not None:
+        header = self._app.query_one("#header", TextPane)
+        is_deleted = self._monitor.is_deleted and self._monitor.frozen is None
+        cover.display = is_deleted or defect is not None
+        if is_deleted:
+            lines = [Text("The cluster has been deleted.", BAD)]
+            engine = ["--engine", "cassandra"] if self._monitor.view.is_last_write_wins else []
+            if up := self._shell.command(["up", *engine]):
+                lines += [Text("The dashboard reconnects if you create it again:"), Text(f"  {up}")]
+            cover.show(*lines)
+            header.show(Text.assemble(("DELETED", ALARM), f"  {self._monitor.problem}"))
+        elif defect is not None:
             cover.show(Text(defect.message, BAD), Text(defect.hint, DIM))
-            header = Text.assemble(("ERROR", ALARM), f"  the {page.NAME} page cannot be shown")
-            self._app.query_one("#header", TextPane).show(header)
+            header.show(Text.assemble(("ERROR", ALARM), f"  the {page.NAME} page cannot be shown"))
 
     def _close_dialog(self, defect: DefectError) -> None:
         """Close a dialog that could not be updated, because its text may no longer be true."""

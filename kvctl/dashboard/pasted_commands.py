@@ -8,7 +8,7 @@ from textual.app import App
 
 from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.dialogs.common import ConfirmDialog
-from kvctl.dashboard.exit_report import ExitWarning
+from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.text.plural import pluralize
@@ -62,9 +62,9 @@ class PastedCommands:
             await asyncio.sleep(0)  # Lab steps finish without yielding to the event loop.
         status.prefix(f"ran {total}")
 
-    def finish(self) -> list[ExitWarning]:
+    def finish(self) -> list[ExitNotice]:
         """Report the commands that a quit has kept from running."""
         if not self._waiting:
             return []
         total = pluralize(len(self._waiting), "pasted command")
-        return [ExitWarning(f"{total} did not run, starting with {self._waiting[0]!r}")]
+        return [ExitNotice(f"{total} did not run, starting with {self._waiting[0]!r}")]

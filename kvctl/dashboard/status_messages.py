@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from textual.app import App
@@ -49,6 +49,10 @@ class StatusReporter:
         if hint == RUN_IN_SHELL and not line:
             hint = ""
         self._app.query_one(StatusBar).show_message(message, style, hint, line, sticky=sticky)
+
+    def withdraw_when_over(self, is_in_effect: Callable[[], bool]) -> None:
+        """Remove the current message once `is_in_effect` changes from True to False."""
+        self._app.query_one(StatusBar).withdraw_when_over(is_in_effect)
 
     def show_read_only(self, command: Sequence[str] = ()) -> None:
         """Refuse a change, and give the equivalent `kvctl` arguments if there are any."""

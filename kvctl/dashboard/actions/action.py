@@ -76,6 +76,8 @@ class ActionResult(NamedTuple):
     """Returns the lines to show in a dialog, because they are too long for the status bar."""
     error: StoreError | None = None
     """The error that stopped the action after the changes that `message` and `undo` cover."""
+    is_in_effect: Callable[[ClusterView], bool] = lambda view: True
+    """Returns False if the outage or fault that `message` announces is not in the view."""
 
 
 class Action(NamedTuple):

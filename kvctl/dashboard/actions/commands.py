@@ -12,6 +12,7 @@ refused here too.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from os import fsdecode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -192,10 +193,15 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
             _process_action(inverse, changed) if inverse else None,
             irreversible_reason="" if inverse else "a restart cannot be reversed",
             processes=dict.fromkeys(changed, process),
+            is_in_effect=partial(_any_is_in_state, changed, process),
         )
 
     downed = frozenset(() if name in ("start", "resume") else nodes)  # includes restarts
     return Action(command_arguments(name, nodes), perform, downed)
+
+
+def _any_is_in_state(nodes: Sequence[str], process: ProcessStatus, view: ClusterView) -> bool:
+    return any(view.nodes[node].process is process for node in nodes if node in view.nodes)
 
 
 def _node(view: ClusterView, line: CommandLine) -> Action:

@@ -34,7 +34,7 @@ from kvctl.dashboard.actions.tasks import TaskRunner, failure_warning, run_in_th
 from kvctl.dashboard.actions.undo import Change, UndoStack
 from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog, ReportDialog
-from kvctl.dashboard.exit_report import ExitWarning
+from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.model.partition_detection import explain_timeout
 from kvctl.dashboard.pages.base import Page
@@ -62,8 +62,8 @@ class ActionRunner(Protocol):
     is_read_only: bool
     """Whether the dashboard cannot change the cluster."""
 
-    def finish(self, announce: OnProgress) -> Iterable[ExitWarning]:
-        """Wait for the confirmed actions after a quit, and report whatever is left undone."""
+    def finish(self, announce: OnProgress) -> Iterable[ExitNotice]:
+        """Wait for the confirmed actions after a quit, and report how each one has ended."""
 
     def submit(self, action: Action) -> None:
         """Run an action, asking for confirmation first if needed."""
@@ -90,7 +90,7 @@ class ReplayActionRunner:
         self._monitor = monitor
         self._status = status
 
-    def finish(self, announce: OnProgress) -> Iterable[ExitWarning]:
+    def finish(self, announce: OnProgress) -> Iterable[ExitNotice]:
         return ()
 
     def submit(self, action: Action) -> None:
@@ -147,8 +147,8 @@ class EngineActionRunner:
         # The old cluster's changes do not apply to the new one.
         monitor.on_cluster_erased(self._undo_stack.clear)
 
-    def finish(self, announce: OnProgress) -> Iterator[ExitWarning]:
-        """Wait for the confirmed actions after a quit, and report whatever is left undone."""
+    def finish(self, announce: OnProgress) -> Iterator[ExitNotice]:
+        """Wait for the confirmed actions after a quit, and report how each one has ended."""
         unstarted = []
         for outcome, action in self._in_flight.items():
             if action.is_read_only:
@@ -159,9 +159,11 @@ class EngineActionRunner:
             if (exception := outcome.exception() or outcome.result().error) is not None:
                 yield failure_warning(name, exception)
             elif outcome.result().follow_up is not None:
-                yield ExitWarning(f"{name} changed nothing, because it needed a confirmation")
+                yield ExitNotice(f"{name} changed nothing, because it needed a confirmation")
             elif (task := outcome.result().task) is not None:
                 unstarted.append(task)
+            else:
+                yield ExitNotice(outcome.result().message, is_success=True)
         yield from self._tasks.finish(unstarted, announce)
 
     def _supports(self, capability: Capability) -> bool:
@@ -308,6 +310,7 @@ class EngineActionRunner:
             undo = "press U to undo" if result.undo is not None and not is_undo else ""
             hint = "; ".join(filter(None, (result.hint, undo)))
             self._status.show(result.message, OK, hint, action.words)
+            self._status.withdraw_when_over(lambda: result.is_in_effect(self._monitor.view))
             self._repaint()
             if lines := result.report(self._status.shell):
                 report = ReportDialog(Menu(" ".join(action.words), lines), self._status.shell)

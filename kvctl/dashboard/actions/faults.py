@@ -40,7 +40,11 @@ def _fault_action(
 
     def perform(engine: Engine) -> ActionResult:
         fault_id = engine.inject_fault(selector, options)
-        return ActionResult(f"{summary} (fault {fault_id})", heal(fault_id))
+        return ActionResult(
+            f"{summary} (fault {fault_id})",
+            heal(fault_id),
+            is_in_effect=lambda later: fault_id in later.faults,
+        )
 
     return Action(line.words(args), perform, faults=(fault,))
 

@@ -22,7 +22,7 @@ from textual.app import App
 
 from kvctl.dashboard.actions.action import Action, OnProgress, Task
 from kvctl.dashboard.defects import as_store_error
-from kvctl.dashboard.exit_report import ExitWarning
+from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.status_bar import MESSAGE_TIMEOUT_S
@@ -77,22 +77,24 @@ class TaskRunner:
         self._running[outcome] = task
         return outcome
 
-    def finish(self, unstarted: Sequence[Task], announce: OnProgress) -> Iterator[ExitWarning]:
-        """Wait for the tasks that quitting awaits, and yield a warning for each that is left."""
+    def finish(self, unstarted: Sequence[Task], announce: OnProgress) -> Iterator[ExitNotice]:
+        """Wait for the tasks that quitting awaits, and yield a notice for each task."""
         for task in unstarted:
             if task.is_awaited:
                 self._start_thread(task, lambda _: None)
             elif task.quit_note is not None:
-                yield ExitWarning(task.quit_note, task.quit_hint)
+                yield ExitNotice(task.quit_note, task.quit_hint)
         for outcome, task in self._running.items():
             if task.is_awaited and not outcome.done():
                 announce(f"{task.label}...")
                 wait([outcome])
             if not outcome.done():
                 if task.quit_note is not None:
-                    yield ExitWarning(task.quit_note, task.quit_hint)
+                    yield ExitNotice(task.quit_note, task.quit_hint)
             elif (exception := outcome.exception()) is not None:
                 yield failure_warning(task.label, exception)
+            else:
+                yield ExitNotice(self._status.shell.advice(outcome.result()), is_success=True)
 
     async def _follow(
         self, action: Action, future: Future[str], progress: Callable[[], str]
@@ -125,11 +127,11 @@ class TaskRunner:
         await line.remove()
 
 
-def failure_warning(what: str, exception: BaseException) -> ExitWarning:
+def failure_warning(what: str, exception: BaseException) -> ExitNotice:
     """Describe a failure that came too late for the status bar."""
     assert isinstance(exception, Exception)
     error = as_store_error(exception)
-    return ExitWarning(f"{what} failed: {error.message}", error.hint)
+    return ExitNotice(f"{what} failed: {error.message}", error.hint)
 
 
 def run_in_thread(

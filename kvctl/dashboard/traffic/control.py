@@ -18,7 +18,7 @@ from textual.app import App
 from kvctl.bench.progress import Snapshot
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.dashboard.actions.controller import notify_read_only
-from kvctl.dashboard.exit_report import ExitWarning
+from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import ClientLoadFeed
 from kvctl.dashboard.model.fault_summary import lettered_sides
@@ -187,7 +187,7 @@ class TrafficControl:
             self._running.stop()
             self._status.show("stopping background traffic...", DIM)
 
-    def finish(self) -> list[ExitWarning]:
+    def finish(self) -> list[ExitNotice]:
         """Stop the traffic, wait briefly for its keys to be deleted, and report any that remain."""
         if self._running is not None:
             self._running.stop(retry=False)
@@ -195,7 +195,7 @@ class TrafficControl:
         if (prefix := self.leftover_prefix) is None:
             return []
         message = f"some keys written by background traffic (prefix '{prefix}') may still exist"
-        return [ExitWarning(message, f"when all nodes are up, run `kvctl del --prefix {prefix}`")]
+        return [ExitNotice(message, f"when all nodes are up, run `kvctl del --prefix {prefix}`")]
 
     def _abandon(self) -> None:
         for client in self._running.clients.values() if self._running else ():

@@ -57,10 +57,12 @@ def serve(
     title: str,
     check: Callable[[], object],
     announce: Callable[[str], None],
+    restart_command: str = "",
 ) -> None:
     """Serve until interrupted, passing the URL to `announce` once listening.
 
     `check` is called before each page load. If it raises `StoreError`, the page shows that error.
+    A page shows `restart_command` once the server has stopped.
 
     Raise `InvalidRequestError` if `textual-serve` is not installed, and `WebServerError` if the
     port is in use.
@@ -73,7 +75,10 @@ def serve(
     from kvctl.dashboard.web.server import GuardedServer, run_server  # noqa: PLC0415 - optional
 
     try:
-        run_server(GuardedServer(command, port=port, title=title, check=check), announce)
+        server = GuardedServer(
+            command, port=port, title=title, check=check, restart_command=restart_command
+        )
+        run_server(server, announce)
     except OSError as error:
         raise WebServerError(
             f"cannot listen on {HOST}:{port}: {os.strerror(error.errno or 0).lower()}",

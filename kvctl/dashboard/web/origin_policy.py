@@ -36,16 +36,18 @@ def is_same_origin(host: str, origin: str | None) -> bool:
     return host_name(host) in _HOST_NAMES and origin in (None, f"http://{host}")
 
 
-def rewrite_page(page: str, title: str, socket_url: str) -> str:
+def rewrite_page(page: str, title: str, socket_url: str, restart_command: str = "") -> str:
     """Add a title, an icon and the WebSocket's URL to the page, and remove external stylesheets.
 
-    The added script, `page.js`, sets the font size and shares the keyboard with the browser.
+    The added script, `page.js`, sets the font size, shares the keyboard with the browser, and
+    shows `restart_command` if the server stops.
     """
     page = page.replace(_PLACEHOLDER_SOCKET, socket_url).replace(PLACEHOLDER_URL, "")
     head = f"<head><title>{escape(title)}</title>{_HEAD}"
     page = _EXTERNAL_STYLES.sub("", page).replace("<head>", head, 1)
     script = files(__package__).joinpath("page.js").read_text(encoding="utf-8")
-    return page.replace("</body>", f"<script>{script}</script></body>", 1)
+    element = f'<script data-restart-command="{escape(restart_command)}">{script}</script>'
+    return page.replace("</body>", f"{element}</body>", 1)
 
 
 def security_headers(host: str) -> dict[str, str]:

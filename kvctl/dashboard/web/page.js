@@ -1,34 +1,82 @@
 // Makes the terminal of textual-serve's page behave like the rest of the browser.
 (() => {
   const terminal = document.getElementById("terminal");
+  const hasEnded = () => document.body.classList.contains("-closed");
 
   // Shrink the font until 80 letters of 0.6 em fit on a narrow screen, such as a phone's.
   terminal.dataset.fontSize = Math.min(terminal.dataset.fontSize, Math.floor(innerWidth / 48));
 
   // The terminal has the keyboard from its first output until the session ends.
   const moveFocus = () => {
-    const state = document.body.classList;
-    if (state.contains("-closed")) {
+    if (hasEnded()) {
       document.querySelector(".closed-dialog button").focus();
-    } else if (state.contains("-first-byte")) {
+    } else if (document.body.classList.contains("-first-byte")) {
       terminal.querySelector("textarea").focus();
     }
   };
   new MutationObserver(moveFocus).observe(document.body, { attributeFilter: ["class"] });
   addEventListener("click", moveFocus);
 
-  // The terminal cancels each key that it receives, so keep the browser's own keys away from it.
-  const keys = ["F5", "F11", "F12"];
-  const keysWithControl = ["l", "r", "v"];
-  addEventListener(
-    "keydown",
-    (event) => {
-      // The key code names the Latin letter on any keyboard layout.
-      const letter = String.fromCharCode(event.keyCode).toLowerCase();
-      if (keys.includes(event.key) || (event.ctrlKey && keysWithControl.includes(letter))) {
-        event.stopPropagation();
-      }
-    },
-    { capture: true },
-  );
+  // A session ends after a quit, or with its server. The Restart button needs the same server,
+  // because a new one has another token.
+  const { restartCommand } = document.currentScript.dataset;
+  const restartButton = document.querySelector(".closed-dialog button");
+  const checkServer = async () => {
+    const isServing = await fetch(location.href).then(
+      (response) => response.status !== 403,
+      () => false,
+    );
+    if (!isServing) {
+      const message = document.querySelector(".closed-dialog .message");
+      message.style = "white-space: pre-wrap; padding: 16px";
+      message.textContent =
+        "The dashboard's server has stopped.\nStart it again, and open the new URL that it prints." +
+        `\n\n${restartCommand}`;
+      restartButton.style.display = "none";
+    }
+    return isServing;
+  };
+  restartButton.onclick = async () => (await checkServer()) && location.reload();
+  new MutationObserver(() => hasEnded() && checkServer()).observe(document.body, {
+    attributeFilter: ["class"],
+  });
+
+  // The terminal sends Escape as one byte, which the next key would turn into an escape sequence.
+  // Enter the Kitty protocol's code for it instead, which is unambiguous.
+  const sendEscape = () => {
+    const field = terminal.querySelector("textarea");
+    field.dispatchEvent(new KeyboardEvent("keyup")); // It ignores input while another key is down.
+    field.dispatchEvent(new InputEvent("input", { inputType: "insertText", data: "\x1b[27u" }));
+  };
+
+  // Each key acts either in the browser or in the dashboard, but never in both.
+  const browserKeys = ["F5", "F11", "F12"];
+  const browserLetters = ["l", "r", "v"];
+  const onKey = (event) => {
+    // The key code names the Latin letter on any keyboard layout.
+    const letter = String.fromCharCode(event.keyCode).toLowerCase();
+    if (browserKeys.includes(event.key) || (event.ctrlKey && browserLetters.includes(letter))) {
+      event.stopPropagation(); // The terminal would cancel it.
+    } else if (event.key === "Escape" && !event.isComposing) {
+      event.stopPropagation();
+      event.preventDefault();
+      sendEscape();
+    } else if ((event.ctrlKey && letter === "d") || (event.altKey && /^Arrow/.test(event.key))) {
+      event.preventDefault();
+    }
+  };
+  addEventListener("keydown", (event) => hasEnded() || onKey(event), { capture: true });
+
+  // Textual drops NUL from a paste, and takes what follows an escape character for key presses.
+  const checkPaste = (event) => {
+    if (/[\0\x1b]/.test(event.clipboardData.getData("text"))) {
+      event.stopPropagation();
+      event.preventDefault();
+      alert("Nothing was pasted, because the text contains a NUL or an escape character.");
+    }
+  };
+  addEventListener("paste", checkPaste, { capture: true });
+
+  // A right-click opens the dashboard's menu. With Shift, it opens the browser's.
+  terminal.addEventListener("contextmenu", (event) => event.shiftKey || event.preventDefault());
 })();

@@ -35,13 +35,22 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 class GuardedServer(Server):
     """A `textual-serve` server that rejects cross-origin requests, and those without its token."""
 
-    def __init__(self, command: str, *, port: int, title: str, check: Callable[[], object]) -> None:
+    def __init__(
+        self,
+        command: str,
+        *,
+        port: int,
+        title: str,
+        check: Callable[[], object],
+        restart_command: str = "",
+    ) -> None:
         """Create the server. `check` raises `StoreError` if `command` would fail to start."""
         # `exec` replaces the shell, so that the dashboard is a direct child of the server.
         super().__init__(
             f"exec {command}", host=HOST, port=port, title=title, public_url=PLACEHOLDER_URL
         )
         self._check = check
+        self._restart_command = restart_command
         self._inherited_children = set(psutil.Process().children())
         """The jobs of a shell that this process replaced."""
         self._token = secrets.token_hex(24)
@@ -110,7 +119,9 @@ class GuardedServer(Server):
             response.headers.update(security_headers(request.host))
             if isinstance(response, web.Response) and response.content_type == "text/html":
                 socket_url = f"ws://{request.host}/ws/{self._token}"
-                response.text = rewrite_page(response.text or "", self.title, socket_url)
+                response.text = rewrite_page(
+                    response.text or "", self.title, socket_url, self._restart_command
+                )
         return response
 
     def _has_token(self, request: web.Request) -> bool:

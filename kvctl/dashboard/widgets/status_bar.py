@@ -10,6 +10,7 @@ is omitted.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 
 from rich.text import Text
 from textual.timer import Timer
@@ -24,6 +25,8 @@ MESSAGE_TIMEOUT_S = 30.0
 """How long a message is shown, which is long enough to copy its command."""
 AGE_STEP_S = 5
 """The interval at which the age of a message is updated."""
+CAUSE_CHECK_S = 1.0
+"""The interval at which the bar checks whether the cause of its message has ended."""
 SHORT_HEIGHT = 24
 """Up to this screen height, a command that needs an extra line is hidden while traffic runs."""
 COMMAND_IS_LONG = "[command too long to show]"
@@ -44,7 +47,8 @@ class StatusBar(WrappedText):
         self._current = ("", "", "", "")
         self._tip = ""
         self._page_key = ""
-        self._aging_timer: Timer | None = None
+        self._message_timers: list[Timer] = []
+        """The timers that age or withdraw the current message."""
         self._shown_s = 0.0
         self._age_s = 0
 
@@ -58,13 +62,29 @@ class StatusBar(WrappedText):
         sticky: bool = False,
     ) -> None:
         """Show a message. It expires after `MESSAGE_TIMEOUT_S` unless `sticky` is set."""
-        if self._aging_timer is not None:
-            self._aging_timer.stop()
-        self._aging_timer = None if sticky else self.set_interval(AGE_STEP_S, self._grow_older)
+        for timer in self._message_timers:
+            timer.stop()
+        self._message_timers = [] if sticky else [self.set_interval(AGE_STEP_S, self._grow_older)]
         self._shown_s, self._age_s = time.monotonic(), 0
         self._current, self._tip = (message, style, hint, command), ""
         self.display = bool(message) or not self._hides_if_empty
         self.on_resize()
+
+    def withdraw_when_over(self, is_in_effect: Callable[[], bool]) -> None:
+        """Remove the current message once `is_in_effect` changes from True to False.
+
+        It can be False at first, because the view lags behind an action.
+        """
+        was_in_effect = False
+
+        def check() -> None:
+            nonlocal was_in_effect
+            if is_in_effect():
+                was_in_effect = True
+            elif was_in_effect:
+                self.show_message("", sticky=True)
+
+        self._message_timers.append(self.set_interval(CAUSE_CHECK_S, check))
 
     def show_tip(self, tip: str) -> None:
         """Show a tip on a line of its own. It replaces any other tip, but not an outcome."""

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from kvctl.dashboard.actions import tasks
 from kvctl.dashboard.app import KvctlApp
-from kvctl.dashboard.exit_report import ExitWarning
+from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.node_survey import Survey
@@ -125,7 +125,7 @@ def run(
     return app
 
 
-def warnings_of(app: KvctlApp) -> list[ExitWarning]:
+def warnings_of(app: KvctlApp) -> list[ExitNotice]:
     """Return the warnings of a dashboard that has quit."""
     return list(app.actions.finish(pytest.fail))
 

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from textual.events import Paste
 
 from kvctl.dashboard import exit_report
-from kvctl.dashboard.exit_report import ExitReport, ExitWarning
+from kvctl.dashboard.exit_report import ExitNotice, ExitReport
 from kvctl.engine import restore_health
 from kvctl.errors import KvctlError
 from tests.dashboard.dashboard_pilot import Dashboard, FakeCluster, run_dashboard
@@ -56,6 +58,8 @@ def test_queued_actions_run_in_order() -> None:
     cluster, printed = quit_during(typing("kill n1", "start n1", "kill n2", "start n2"))
     assert cluster.calls == [("kill", "n1"), ("start", "n1"), ("kill", "n2"), ("start", "n2")]
     assert printed[0] == "waiting for `kill n1` to finish..."
+    outcomes = [line for line in printed if not line.startswith("waiting")]
+    assert outcomes == ["killed n1", "started n1", "killed n2", "started n2"]
 
 
 def test_a_late_failure_is_reported() -> None:
@@ -94,7 +98,7 @@ def test_pasted_commands_that_did_not_run_are_reported() -> None:
 
     cluster, printed = quit_during(scenario)
     assert cluster.calls == [("kill", "n1")]
-    assert printed[1:] == ["2 pasted commands did not run, starting with 'start n1'"]
+    assert printed[1:] == ["killed n1", "2 pasted commands did not run, starting with 'start n1'"]
 
 
 @pytest.mark.parametrize("has_terminal", [True, False])
@@ -103,11 +107,24 @@ def test_only_unseen_warnings_are_saved_and_they_are_taken_once(
 ) -> None:
     monkeypatch.setattr(exit_report, "has_closed", lambda _: not has_terminal)
     out: Any = SimpleNamespace(warn=lambda message, hint: None)
-    warnings = [ExitWarning("first", "a hint"), ExitWarning("second")]
+    warnings = [ExitNotice("first", "a hint"), ExitNotice("second")]
     for folder in (tmp_path / "saved", tmp_path / "purged" / "saved"):
         for warning in warnings:
-            ExitReport(out, folder).warn([warning])
+            ExitReport(out, folder).deliver([warning])
     report = ExitReport(out, tmp_path / "saved")
     assert report.take_saved() == ([] if has_terminal else warnings)
     assert report.take_saved() == []
     assert not (tmp_path / "purged").exists()
+
+
+def test_a_saved_success_expires_but_a_warning_does_not(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exit_report, "has_closed", lambda _: True)
+    report = ExitReport(Mock(), tmp_path)
+    notices = [ExitNotice("killed n1", is_success=True), ExitNotice("`start n1` failed")]
+    report.deliver(notices)
+    assert report.take_saved() == notices
+    report.deliver(notices)
+    os.utime(next(tmp_path.iterdir()), (0, 0))
+    assert report.take_saved() == notices[1:]

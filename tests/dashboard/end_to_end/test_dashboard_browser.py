@@ -76,10 +76,10 @@ def serve_dashboard(cluster: Cluster, *options: str) -> Iterator[DashboardServer
     """Serve a cluster's dashboard, and stop it with SIGINT unless the test already has."""
     [port] = free_ports(1)
     arguments = ["-c", cluster.name, "dashboard", "--web", "--port", str(port), *options]
-    process = start_kvctl(cluster.home, *arguments, stdout=None, start_new_session=True)
-    assert process.stderr is not None
+    process = start_kvctl(cluster.home, *arguments, start_new_session=True)
+    assert process.stdout and process.stderr
     try:
-        first_line = process.stderr.readline()
+        first_line = process.stdout.readline()
         _, url, rest = first_line.partition(f"http://127.0.0.1:{port}/?token=")
         assert url, first_line
         server = DashboardServer(port, rest.split()[0], process)
@@ -89,6 +89,7 @@ def serve_dashboard(cluster: Cluster, *options: str) -> Iterator[DashboardServer
     finally:
         process.kill()
         process.wait(DEADLINE_S)
+        process.stdout.close()
         process.stderr.close()
 
 
@@ -118,7 +119,9 @@ def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Clust
             assert not [entry for entry in browser.console if "Security Policy" in entry]
 
         browse(scenario)
-        assert server.process.stderr and "add --writable" in server.process.stderr.readline()
+        assert server.process.stderr
+        assert "serving" in server.process.stderr.readline()
+        assert "add --writable" in server.process.stderr.readline()
     assert set(states(cluster).values()) == {UP}
 
 
@@ -172,6 +175,56 @@ def test_a_reload_says_that_the_cluster_is_gone(browse: Browse, tmp_path: Path) 
             assert "'gone'" in page and "`kvctl -c gone up`" in page
 
         browse(scenario)
+
+
+def test_a_key_acts_in_the_dashboard_or_in_the_browser(browse: Browse, cluster: Cluster) -> None:
+    with serve_dashboard(cluster) as server:
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            await browser.until_true(HAS_FOCUS)
+            await browser.type(":abc")
+            await browser.press_chord("Escape", 27)
+            await browser.press("6")
+            await browser.until(TIMELINE_EVENT.search)
+            for target, event, is_canceled in (
+                ("document.body", "KeyboardEvent('keydown', {keyCode: 68, ctrlKey: 1", True),
+                ("document.body", "KeyboardEvent('keydown', {key: 'ArrowLeft', altKey: 1", True),
+                ("terminal", "MouseEvent('contextmenu', {shiftKey: 0", True),
+                ("terminal", "MouseEvent('contextmenu', {shiftKey: 1", False),
+            ):
+                dispatch = f"{target}.dispatchEvent(new {event}, cancelable: true}}))"
+                assert await browser.evaluate(dispatch) is not is_canceled, event
+
+            await browser.call("Browser.grantPermissions", permissions=CLIPBOARD_PERMISSIONS)
+            await browser.evaluate("alert = text => { window.refusal = text }")
+            await browser.evaluate(r"navigator.clipboard.writeText('\x1b[31mred')")
+            await browser.press_chord("v", ord("V"), ctrl=True)
+            await browser.until_true("window.refusal")
+
+        browse(scenario)
+
+
+def test_the_page_reports_a_reloaded_action_and_a_stopped_server(
+    browse: Browse, cluster: Cluster
+) -> None:
+    with serve_dashboard(cluster, "--writable", "-q") as server:
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            await browser.until_true(HAS_FOCUS)
+            await browser.type(":restart n2\r")
+            await browser.until(lambda text: "in progress" in text)
+            await browser.call("Page.reload")
+            await browser.until(lambda text: "restarted n2" in text)
+            server.process.send_signal(signal.SIGINT)
+            command = f"kvctl -c {cluster.name} dashboard --web --writable --port {server.port}"
+            await browser.until_true(f"document.body.innerText.includes({command!r})")
+
+        browse(scenario)
+    cluster.wait("ready")
 
 
 Page = Callable[[web.Request], Coroutine[Any, Any, web.Response]]

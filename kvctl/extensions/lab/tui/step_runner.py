@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from kvctl.dashboard.actions.action import Action, OnProgress
 from kvctl.dashboard.app import KvctlApp
-from kvctl.dashboard.exit_report import ExitWarning
+from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.model.outages import recovery_hint
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.logs import LogsPage
@@ -173,7 +173,7 @@ class StepRunner:
         is_one_word = value.isprintable() and not value.startswith("-")
         return f"put {quote_arg(key)} {quote_arg(value)}" if is_one_word else ""
 
-    def finish(self, announce: OnProgress) -> Sequence[ExitWarning]:
+    def finish(self, announce: OnProgress) -> Sequence[ExitNotice]:
         """Return no warnings, because a step never outlasts its key press."""
         return ()
 
