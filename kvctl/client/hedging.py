@@ -7,7 +7,7 @@ one request ID, and is usually meant to explain the delay.
 
 A failed hedge never fails the read, but uses up its only hedge. If the second node reports that the
 value is too large for the read's share of the window, the read also gives up its first attempt, and
-waits for room (`read_window`).
+waits for room (`read_window`). It does the same to follow a redirect (`primary_search`).
 
 Hedging must not add load to a cluster that is slow everywhere. A client that knows the topology
 hedges only while another node is known to respond promptly (`slow_nodes`), and every client has a
@@ -101,6 +101,11 @@ class ReadHedger(ReplyHandler):
             # The first node would also reject the read, which must wait for room in the window.
             self._dequeue(read)
             self._reads.hold(read, reply.size_bytes)
+        elif isinstance(reply, Failed) and reply.primary_quorums and read.node is not None:
+            # The first node is probably one of the primaries that the second cannot reach.
+            self._dequeue(read)
+            read.node = second.name
+            self._search_for_primaries(read, reply, hedge.finished_at)
 
 
 def _outrun_attempt(read: Pending) -> OutrunAttempt:

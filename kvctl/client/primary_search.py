@@ -12,9 +12,9 @@ It asks each node which peers it reaches, and ranks those that respond:
 If the best node lacks no primary, the request keeps `needs_primaries`, so that the node checks
 that again. Otherwise, the request drops the flag, and fallback nodes complete its quorum.
 
-The reports describe nodes, so all keys share them. Silence is a report too, and makes the node
-the last resort for other requests (`routing`). A busy client renews the reports before they expire,
-so only its first requests wait for a node that does not respond.
+The reports describe nodes, so all keys share them. Silence is a report too. If no other node
+reaches the silent one, it also becomes the last resort for other requests (`routing`). A busy
+client renews the reports before they expire, so only its first requests wait for silence.
 
 Two overwrites of a key through different coordinators can leave siblings. A redirected write
 therefore waits while an earlier one is in flight elsewhere, and follows it if that takes too long.
@@ -31,7 +31,7 @@ from typing import NamedTuple, Protocol
 from kvctl.client.request import Pending
 from kvctl.client.routing import Router
 from kvctl.client.topology_refresh import TopologyRefresher
-from kvctl_node.protocol.client_messages import Failed, FailureCause
+from kvctl_node.protocol.client_messages import ClientPut, Failed, FailureCause
 from kvctl_node.protocol.primary_quorums import PrimaryQuorum, count_shortfall
 
 WAIT_S = 0.5
@@ -75,6 +75,8 @@ class _Search(NamedTuple):
     redirector: str
     began_at: float
     ends_at: float
+    delay_s: float
+    """How long the redirect took, if that is known. A report may take as long."""
 
     @property
     def primaries(self) -> list[str]:
@@ -96,7 +98,10 @@ class PrimarySearch:
         assert pending.node is not None
         left_s = pending.deadline - now
         ends_at = now + min(WAIT_SHARE * left_s, left_s - LEFT_MIN_S)
-        self.waiting[pending] = _Search(redirect.primary_quorums, pending.node, now, ends_at)
+        is_first_attempt = not (pending.avoided or pending.route)
+        delay_s = now - pending.started_at if is_first_attempt else 0.0
+        quorums = redirect.primary_quorums
+        self.waiting[pending] = _Search(quorums, pending.node, now, ends_at, delay_s)
         pending.primary_redirects = (*pending.primary_redirects, (pending.node, redirect.message))
         pending.node, pending.retry_at = None, inf
 
@@ -112,14 +117,15 @@ class PrimarySearch:
             elif route := self._find_route(pending, search, now):
                 del self.waiting[pending]
                 pending.route, pending.retry_at = route, 0.0
+                pending.searched_s += now - search.began_at
                 self._assign(pending, now)
 
     def _find_route(self, pending: Pending, search: _Search, now: float) -> tuple[str, ...]:
         """Return the nodes to try, best first, or none if the request must keep waiting."""
-        nodes, delay_s = self._eligible_nodes(search), search.began_at - pending.started_at
+        nodes = self._eligible_nodes(search)
         reports: dict[str, _Report] = {}
         for node in nodes:
-            report = self._poll(node, now, delay_s)
+            report = self._poll(node, now, search.delay_s)
             if report.as_of >= search.began_at - LIFETIME_S - report.round_trip_s:
                 reports[node] = report
         ranked = self._rank(pending, search, reports)
@@ -134,6 +140,9 @@ class PrimarySearch:
                 return ()
         if shortfall or earlier not in (None, best):
             pending.accept_fallbacks()
+        if _is_plain_delete(pending) and {*route}.isdisjoint(search.primaries):
+            # If the fallback nodes reject the delete, it must not go on to a silent primary.
+            pending.avoided = tuple(dict.fromkeys((*pending.avoided, *search.primaries)))
         return route if earlier is None else (earlier, *route)
 
     def _eligible_nodes(self, search: _Search) -> list[str]:
@@ -156,7 +165,7 @@ class PrimarySearch:
         shortfalls = {
             node: count_shortfall(search.quorums, report.reachable - unusable)
             for node, report in reports.items()
-            if report.reachable and node not in excluded
+            if report.reachable and node not in excluded and router.connections[node].healthy
         }
         shortfalls.setdefault(search.redirector, count_shortfall(search.quorums, ()))
         for node, _ in pending.primary_redirects:  # A redirect is newer than any report.
@@ -171,17 +180,17 @@ class PrimarySearch:
         return [(shortfalls[node], node) for node in sorted(shortfalls, key=rank)]
 
     def _poll(self, node: str, now: float, delay_s: float) -> _Report:
-        """Return a node's report, and ask for a new one if half of its lifetime has passed.
-
-        `delay_s` is how long the redirect took. A response from this node may take as long.
-        """
+        """Return a node's report, and ask for a new one if half of its lifetime has passed."""
         report = self._reports.setdefault(node, _Report())
         if report.as_of < report.asked_at:
-            wait_s = SILENT_WAIT_S if report.is_silent else WAIT_S + report.round_trip_s
+            connection = self._loop.router.connections[node]
+            is_silent = report.is_silent or connection.silent
+            wait_s = SILENT_WAIT_S if is_silent else WAIT_S + report.round_trip_s
             if now < report.asked_at + wait_s + delay_s:
                 return report
             report.reachable, report.is_silent, report.as_of = frozenset(), True, report.asked_at
-            self._loop.router.connections[node].on_timeout(report.asked_at)
+            if not any(node in other.reachable for other in self._reports.values()):
+                connection.on_timeout(report.asked_at)
         if now >= report.asked_at + LIFETIME_S / 2:
             report.asked_at = now
             self._loop.refresher.ask_reachable(node, now, partial(self._on_report, report))
@@ -197,6 +206,11 @@ class PrimarySearch:
         elif check.started_at > report.as_of:
             report.reachable, report.is_silent = frozenset(), True
         report.as_of = max(report.as_of, check.started_at)
+
+
+def _is_plain_delete(pending: Pending) -> bool:
+    request = pending.request
+    return pending.overwrites and isinstance(request, ClientPut) and request.value is None
 
 
 def _is_confirmed(node: str, search: _Search, reports: dict[str, _Report]) -> bool:

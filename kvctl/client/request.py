@@ -164,6 +164,8 @@ class Pending(msgspec.Struct, eq=False):
     """The nodes that sent this request elsewhere for lack of primaries, each with its message."""
     route: tuple[str, ...] = ()
     """The nodes to try first after such a redirect, in order (see `primary_search`)."""
+    searched_s: float = 0.0
+    """The time that those redirects spent waiting for a route."""
     failover_dc: str | None = None
     """The remote data center that provided this request's local quorum, if any."""
 
@@ -349,9 +351,18 @@ class Pending(msgspec.Struct, eq=False):
         return True
 
     def begin_attempt(self, now: float, clock: ClientClock, *, skew_s: float) -> None:
-        """Start an attempt, and give it its share of the remaining time."""
-        attempt_s, node_s = plan_attempt(self.deadline - now, writes=self.writes, skew_s=skew_s)
-        self._set_attempt_times(now, clock, attempt_s, node_s)
+        """Start an attempt, and give it its share of the remaining time.
+
+        A search for primary replicas does not shrink that share, so it leaves less for a retry.
+        """
+        left_s = self.deadline - now
+        attempt_s, node_s = plan_attempt(
+            left_s + self.searched_s, writes=self.writes, skew_s=skew_s
+        )
+        if attempt_s > left_s:
+            self.begin_last_attempt(now, clock)
+        else:
+            self._set_attempt_times(now, clock, attempt_s, node_s)
 
     def begin_last_attempt(self, now: float, clock: ClientClock) -> None:
         """Start an attempt that gets all the remaining time."""

@@ -233,8 +233,8 @@ class GetResult:
     or None. Such a read can miss writes that were acknowledged in the client's data center.
     """
     possibly_stale: bool = False
-    """Whether the read had no quorum, and fell back on `allow_stale`. The value may have been
-    overwritten or deleted.
+    """Whether the read had to do without R primary replicas: fallback nodes completed its quorum,
+    or it had none and fell back on `allow_stale`. It may have missed a write or a delete.
     """
     _is_last_resort: bool = False
     missing_primaries: tuple[str, ...] = ()

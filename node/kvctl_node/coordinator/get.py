@@ -175,6 +175,8 @@ class GetCoordinator(RequestCoordinator):
     def on_primaries_overdue(self, now: Instant) -> None:
         if self._read_repair_quorum is None:
             self._check_progress(now)
+        else:
+            self._check_read_repair(now)
 
     @property
     def _content(self) -> bytes:
@@ -261,8 +263,9 @@ class GetCoordinator(RequestCoordinator):
     def _check_read_repair(self, now: Instant) -> None:
         assert self._read_repair_quorum is not None
         if self._read_repair_quorum.is_reached:
-            self.respond(self._success())
-            self.done = True
+            if not self.awaits_primary(self._read_repair_quorum):
+                self.respond(self._success())
+                self.done = True
         elif self._read_repair_quorum.is_missed:
             self._fail()
             self.done = True

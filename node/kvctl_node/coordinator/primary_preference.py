@@ -23,7 +23,14 @@ from kvctl_node.coordinator.errors import describe_reachable
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Instant
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, Failed, FailureCause, PutKind
+from kvctl_node.protocol.client_messages import (
+    ClientGet,
+    ClientPut,
+    Failed,
+    FailureCause,
+    PutKind,
+    RepairMode,
+)
 from kvctl_node.protocol.primary_quorums import PrimaryQuorum, count_shortfall
 
 RESERVE_SHARE: Final = 0.2
@@ -110,7 +117,9 @@ def find_usable(here: CoordinatingNode, node: str, unusable: tuple[str, ...]) ->
     return set() if node in unusable else set(here.ring.map.members).difference(unusable)
 
 
-def fallback_reserve_ms(here: CoordinatingNode, plan: ReplicaPlan, time_ms: int) -> int:
+def fallback_reserve_ms(
+    here: CoordinatingNode, request: ClientPut | ClientGet, plan: ReplicaPlan, time_ms: int
+) -> int:
     """Return how much of a request's `time_ms` to reserve for finishing it with fallback nodes."""
     liveness = here.liveness
     round_s = liveness.disk_response_s + max(
@@ -118,4 +127,7 @@ def fallback_reserve_ms(here: CoordinatingNode, plan: ReplicaPlan, time_ms: int)
         default=0.0,
     )
     margin_ms = max(RESERVE_SHARE * time_ms, RESERVE_MIN_MS)
-    return int(margin_ms + LATER_ROUNDS_MAX * round_s * 1000)
+    rounds = LATER_ROUNDS_MAX
+    if isinstance(request, ClientGet):
+        rounds = int(request.repair == RepairMode.BLOCKING)
+    return int(margin_ms + rounds * round_s * 1000)

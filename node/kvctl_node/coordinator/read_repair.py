@@ -79,7 +79,9 @@ class ReadRepair(NamedTuple):
         if self.plan.groups:  # Only the local data center counts.
             pending = ring.in_local_dc(pending)
             pending_r = majority(len(pending))
-        groups = [QuorumGroup(needed, self.plan.by_node, self.plan.size)]
+        groups = [
+            QuorumGroup(needed, self.plan.by_node, self.plan.size, fallbacks=self.plan.fallbacks)
+        ]
         if pending:
             groups.append(QuorumGroup(len(pending) - pending_r + 1, pending, len(pending)))
         quorum = Quorum(groups, {*self.plan.by_node, *pending})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from itertools import count
 
 import pytest
@@ -11,10 +12,13 @@ from kvctl.client.primary_search import LIFETIME_S, WAIT_S
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.config.data_centers import ConsistencyLevel
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientPut, Failed
 from kvctl_node.protocol.link_fault import CLIENT
+from kvctl_node.protocol.peer_messages import ReplicaPut
+from kvctl_node.topology.cluster_map import Phase
 from tests.scenarios.requests.test_late_peers import LateCluster
+from tests.support.held_change import hold_change
 
 pytestmark = pytest.mark.slow
 
@@ -221,3 +225,94 @@ def test_redirect_at_level_each_names_every_data_center():
     assert isinstance(reply, Failed)
     assert [(quorum.dc, quorum.needed) for quorum in reply.primary_quorums] == [("a", 2), ("b", 2)]
     assert {*primaries[1:]} <= {*cluster.timed_put(level="each")[0].acked}
+
+
+def test_redirect_names_both_replica_sets_of_a_moving_range():
+    cluster = Cluster()
+    hold_change(cluster, Phase.PENDING, remove=[cluster.primaries[2]])
+    cluster.split_off_first_primary()
+    request = cluster.put_request("k", "v")
+    cluster.send(cluster.primaries[0], replace(request, needs_primaries=True))
+    current, pending = cluster.await_reply(request.id).primary_quorums
+    assert {*current.replicas} - {*pending.replicas} == {cluster.primaries[2]}
+
+
+def test_plain_delete_is_not_sent_to_paused_primaries():
+    cluster = Cluster()
+    client = cluster.client
+    for node in cluster.primaries:
+        cluster.pause(node)
+    cluster.run_for(DETECTION_S)
+    with suppress(StoreError):  # This read lets the client notice the pause.
+        client.get(cluster.key, timeout_s=15)
+    with pytest.raises(UnavailableError, match="without a primary replica"):
+        client.delete(cluster.key)
+    assert {node for node, _ in cluster.puts} <= {*cluster.fallbacks}
+
+
+def test_search_does_not_shorten_the_time_that_the_coordinator_has():
+    cluster = Cluster()
+    for node in cluster.primaries[1:]:
+        cluster.pause(node)
+    cluster.run_for(DETECTION_S)
+    for node in cluster.fallbacks:
+        cluster.network.quality[node, cluster.primaries[0]] = LinkQuality(delay_s=0.35)
+    assert cluster.timed_put(timeout_s=2)[0].coordinator == cluster.primaries[0]
+
+
+def test_read_follows_the_redirect_of_its_hedge():
+    for seed in range(6):
+        cluster = Cluster()
+        for node in cluster.primaries[1:]:
+            cluster.pause(node)
+        cluster.run_for(DETECTION_S)
+        cluster.driver.client("writer").put(cluster.key, "new", via=cluster.primaries[0], w=3)
+        cluster.client.set_next_request_id(1000 + seed)
+        began_s = cluster.time_s
+        assert cluster.client.get(cluster.key).value == b"new"
+        assert cluster.time_s - began_s < 2
+
+
+def test_request_does_not_loop_while_a_dead_node_still_has_a_report():
+    cluster = Cluster()
+    cluster.split_off_first_primary()
+    cluster.timed_put()
+    cluster.kill(cluster.primaries[1])
+    cluster.run_for(0.01)
+    cluster.puts.clear()
+    cluster.timed_put()
+    assert len(cluster.puts) <= len(cluster.hosts)
+
+
+def test_blocking_read_repair_waits_for_a_slow_primary():
+    cluster = Cluster()
+    first, second, third = cluster.primaries
+    cluster.kill(third)
+    cluster.run_for(DETECTION_S)
+    cluster.network.tap = lambda _, to, message: to != second or type(message) is not ReplicaPut
+    cluster.client.put(cluster.key, "new", via=first, blind=True)
+    cluster.network.tap = None
+    cluster.network.quality[first, second] = LinkQuality(delay_s=0.3)
+    assert cluster.client.get(cluster.key, via=first, repair="blocking").values[1:]
+    assert (
+        b"new"
+        in cluster.hosts[second]
+        .storage.get(cluster.ring.partition_of(cluster.key), cluster.key)
+        .content
+    )
+
+
+def test_late_report_does_not_move_other_keys_off_a_node_that_its_peers_reach():
+    cluster = Cluster()
+    cluster.split_off_first_primary()
+    late = cluster.primaries[2]
+    other_key = next(
+        key
+        for key in (b"c%d" % number for number in count())
+        if cluster.ring.owners_of(cluster.ring.partition_of(key))[:2]
+        == (late, cluster.primaries[1])
+    )
+    cluster.driver.links.faults[late, CLIENT] = StreamFault(delay_s=WAIT_S + 0.3)
+    cluster.timed_put()
+    cluster.driver.links.faults.clear()
+    assert cluster.client.put(other_key, "v").coordinator == late
