@@ -77,11 +77,11 @@ def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
 
 
 def _was_retried(evidence: Evidence) -> bool:
-    """Return whether the client or any node knows of a second attempt."""
+    """Return whether the client or any node knows of a second attempt, other than a redirect."""
     root = evidence.spans[0]
     received = sum(span.parent == root.id for span in evidence.spans)
     has_resent = root.attributes.get("kvctl.attempts", 1) != 1
-    return has_resent or received > 1 or len(evidence.attempts) > 1
+    return has_resent or received > 1 + len(evidence.redirects) or len(evidence.attempts) > 1
 
 
 def _describe_quorum(facts: RequestFacts, tally: Tally) -> str:

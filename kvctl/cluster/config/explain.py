@@ -35,7 +35,7 @@ from kvctl_node.config.data_centers import majority
 # data center's nodes is reachable.
 
 _FALLBACK_CAVEAT = (
-    " With a sloppy quorum, this holds only if no fallback node replaced a replica for the write "
+    " With a sloppy quorum, this holds only if no fallback node completed the quorum of the write "
     "or the read."
 )
 _DC_LIMIT = ", counting no more in each data center than it has replicas"

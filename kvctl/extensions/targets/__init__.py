@@ -3,8 +3,9 @@
 * `base`: `Store`, a client connection that reads, writes, deletes and lists keys.
 * `target`: `Target`, a running system with its nodes, supported faults and guarantees.
 * `fault_schedule`: the kinds of fault, and a schedule of faults generated from a seed.
-* `native`: a kvctl cluster as a target. `native_faults` injects every kind of fault into it, and
-  `native_convergence` waits for the replicas of a check's keys.
+* `native`: a kvctl cluster as a target. `native_faults` injects every kind of fault into it,
+  `native_sides` places the clients in a partition, and `native_convergence` waits for the replicas
+  of a check's keys.
 * `etcd`, `redis`, `cassandra`: external stores. `process_faults` kills and pauses their servers if
   they run on this host. `redis_restart` finds the directory in which to restart a Redis server,
   `redis_clients` configures redis-py, `redis_errors` interprets its errors, and `redis_discovery`

@@ -76,8 +76,8 @@ def parse_fault_kinds(names: Iterable[str]) -> tuple[FaultKind, ...]:
     return tuple(FaultKind(name) for name in given)
 
 
-_PROCESS_FAULTS = (FaultKind.KILL, FaultKind.PAUSE, FaultKind.RESTART)
-_HOST_FAULTS = (*_PROCESS_FAULTS, FaultKind.CLOCK, FaultKind.DISK)
+PROCESS_FAULTS = (FaultKind.KILL, FaultKind.PAUSE, FaultKind.RESTART)
+_HOST_FAULTS = (*PROCESS_FAULTS, FaultKind.CLOCK, FaultKind.DISK)
 
 
 class PlannedFault(NamedTuple):
@@ -155,7 +155,7 @@ def _generate_fault(
     available = [name for name in nodes if name not in down]
     if len(available) < 2:
         available = list(nodes)
-    if kind in _PROCESS_FAULTS:
+    if kind in PROCESS_FAULTS:
         # At least two nodes stay up, so that there is a link left to cut.
         return fault._replace(
             nodes=_sample_nodes(rng, available, min(len(nodes) // 2, len(available) - 2))

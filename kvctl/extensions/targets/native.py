@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import count
 
 from kvctl.client import Client, ClusterMap
 from kvctl.client.results import GetResult, PutResult
@@ -18,6 +20,7 @@ from kvctl.extensions.targets.base import BLIND, ChangedError, DataTypeStore, Re
 from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
 from kvctl.extensions.targets.native_convergence import KeysConverged
 from kvctl.extensions.targets.native_faults import LastCopyGuard, TemporaryNodes, fault_lifecycle
+from kvctl.extensions.targets.native_sides import ClientSides
 from kvctl.extensions.targets.target import (
     EVENTUAL_GUARANTEES,
     QUORUM_GUARANTEES,
@@ -36,8 +39,9 @@ BASE_GUARANTEES = EVENTUAL_GUARANTEES | {Guarantee.SIBLINGS}
 class KvctlStore(DataTypeStore):
     """One client of a kvctl cluster."""
 
-    def __init__(self, client: Client) -> None:
-        self._client = client
+    def __init__(self, client: Client, via: Callable[[], str | None]) -> None:
+        """`via` returns the node that the next request must use, or None for any node."""
+        self._client, self._via = client, via
 
     def read(self, key: str, *, node: str | None = None) -> ReadResult:
         result = self._get(key, node)
@@ -48,9 +52,9 @@ class KvctlStore(DataTypeStore):
         context = None if over is None or blind else over.context
         try:
             if value is None:
-                result = self._client.delete(key, context=context, blind=blind)
+                result = self._client.delete(key, context=context, blind=blind, via=self._via())
             else:
-                result = self._client.put(key, value, context=context, blind=blind)
+                result = self._client.put(key, value, context=context, blind=blind, via=self._via())
         except ConditionFailedError as failure:
             error = ChangedError(failure.message)
             error.current = ReadResult(() if failure.value is None else (failure.value,))
@@ -64,16 +68,16 @@ class KvctlStore(DataTypeStore):
             delete.result()
 
     def increment(self, key: str, by: int) -> None:
-        self._note_write(self._client.increment(key, by))
+        self._note_write(self._client.increment(key, by, via=self._via()))
 
     def read_total(self, key: str, *, node: str | None = None) -> int:
         return self._get(key, node).total
 
     def set_add(self, key: str, element: bytes) -> None:
-        self._note_write(self._client.set_add(key, element))
+        self._note_write(self._client.set_add(key, element, via=self._via()))
 
     def set_remove(self, key: str, element: bytes) -> None:
-        result = self._client.set_remove(key, element)
+        result = self._client.set_remove(key, element, via=self._via())
         if not result.changed:
             raise ChangedError("the element is not in the set")
         self._note_write(result)
@@ -84,7 +88,7 @@ class KvctlStore(DataTypeStore):
     def _get(self, key: str, node: str | None) -> GetResult:
         """Read a key. A linearizable key needs a majority, so `node` only receives the request."""
         r = None if node is None or self._client.is_linearizable(key) else 1
-        result = self._client.get(key, r=r, via=node)
+        result = self._client.get(key, r=r, via=node or self._via())
         self.coordinator, self.responders = result.coordinator, tuple(result.replied)
         return result
 
@@ -131,14 +135,21 @@ class KvctlTarget(Target):
         self.readers = self.nodes
         self.guarantees = frozenset(Guarantee) if linearizable else config_guarantees(config)
         self._temporary_nodes = TemporaryNodes(cluster.members())
+        self._sides = ClientSides(self.nodes)
+        self._client_numbers = count()
 
     def open_store(self) -> Store:
-        return KvctlStore(self._cluster.connect(timeout_s=REQUEST_TIMEOUT_S))
+        via = partial(self._sides.coordinator, next(self._client_numbers))
+        return KvctlStore(self._cluster.connect(timeout_s=REQUEST_TIMEOUT_S), via)
 
     def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         if fault.kind is FaultKind.TOPOLOGY:
             return self._temporary_nodes.lifecycle()
-        return fault_lifecycle(self._cluster, fault, None if self._is_temporary else self._guard)
+        guard = None if self._is_temporary else self._guard
+        lifecycle = fault_lifecycle(self._cluster, fault, guard)
+        # Only a quorum that fallback nodes complete depends on the client's side.
+        is_sloppy = self.keeps_siblings and self._cluster.config.quorum.mode == "sloppy"
+        return self._sides.track(fault, lifecycle) if is_sloppy else lifecycle
 
     def skipped_step(self, fault: PlannedFault) -> str | None:
         return self._guard.skipped.get(fault.id)

@@ -125,7 +125,8 @@ class ExplainedCluster(SimulatedCluster):
         except StoreError as error:
             outcome = error
         self.run_for(LATE_REPLIES_S)
-        evidence = Evidence(operation, outcome, traced.spans(wait=True), traced.attempts())
+        spans = traced.spans(wait=True)
+        evidence = Evidence(operation, outcome, spans, traced.attempts(), traced.redirects())
         self._turns = None
         traced.release()
         return Explained(evidence, list(explain_request(evidence)), turns)

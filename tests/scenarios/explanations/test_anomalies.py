@@ -336,3 +336,16 @@ def test_unread_fallbacks_matter_if_a_key_or_a_replica_is_missing(is_found: bool
         cluster.kill(absent)
         cluster.run_for(0.1)
     assert "on fallback nodes" in cluster.read(coordinator).prose
+
+
+def test_a_redirect_is_explained_and_is_not_a_retry() -> None:
+    cluster = ExplainedCluster(5, mode="sloppy")
+    primaries, fallbacks = cluster.ring.preference_list(cluster.ring.partition_of(KEY))
+    for node in primaries:
+        cluster.write(node, "old", w=3)
+    cluster.isolate([primaries[0], fallbacks[0]])
+    cluster.run_for(DETECTION_S)
+    write = cluster.explain("write", lambda client: client.put(KEY, "new"))
+    assert f"was redirected: {primaries[0]} reaches too few primary replicas" in write.prose
+    assert write.rows[primaries[1]][0] == write.rows[primaries[2]][0] == "R and W"
+    assert "more than one attempt" not in write.prose

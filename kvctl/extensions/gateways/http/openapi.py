@@ -57,7 +57,8 @@ _HEADERS: Final[Json] = {
         "schema": _TEXT,
     },
     STALE_HEADER: {
-        "description": "Present if the read had no quorum, and fell back on `allow_stale`.",
+        "description": "Present if the read had to do without R primary replicas: fallback nodes "
+        "completed its quorum, or it fell back on `allow_stale`.",
         "schema": {**_TEXT, "enum": ["true"]},
     },
     TYPE_HEADER: {

@@ -83,6 +83,12 @@ class ClientLog:
             self.requests.append(LoggedRequest(request, client, node, self._tick(), at_ms))
         self._first_attempts[request.id] = index
 
+    def on_redirect(self, request_id: int, node: str) -> LoggedRequest:
+        """Record that a request that was not executed went to another node, and return it."""
+        index = self._first_attempts[request_id]
+        self.requests[index] = self.requests[index]._replace(node=node)
+        return self.requests[index]
+
     def on_reply(self, reply: ClientReply, at_ms: int) -> None:
         """Record a reply. A later reply can replace a failure, but never a success."""
         if reply.id in self._first_attempts:

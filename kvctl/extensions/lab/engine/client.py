@@ -117,7 +117,7 @@ class LabClient(KeyValueClient):
             "--repair": None if repair == "async" else repair,
         }
         reply = expect_reply(self._request(["get", _text(key)], options.get("via"), flags), GetDone)
-        return GetResult(
+        result = GetResult(
             key,
             reply.content,
             cluster_id=self._cluster_id,
@@ -126,6 +126,9 @@ class LabClient(KeyValueClient):
             degraded=reply.degraded,
             is_linearizable=self._driver.cluster.is_linearizable(key),
         )
+        result.missing_primaries = reply.missing_primaries
+        result.possibly_stale = bool(reply.missing_primaries)
+        return result
 
     def _write_flags(self, key: bytes, options: AnyOptions) -> dict[str, Any]:
         """Return the step options for a put, a delete or an update."""

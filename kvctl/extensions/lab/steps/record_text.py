@@ -147,6 +147,8 @@ def format_reply(reply: ClientReply, request: ClientPut | ClientGet | None = Non
             if stored is not None and is_proposal(stored):
                 revision = f"revision {to_proposal(stored).revision}, "
             source = f"read from {join_names(reply.replied)}"
+            if reply.missing_primaries:
+                source += "; possibly stale"
             return f"{format_versions(reply.content)} ({revision}{source})"
         case Failed():
             current = f"; current value: {format_versions(reply.current)}" if reply.current else ""

@@ -135,5 +135,6 @@ def _submit(
         request = replace(request, deadline_ms=cluster.wall_ms + round(seconds * 1000))
     if "mode" in args.options:
         request = replace(request, mode=int(QuorumMode.parse(args.options["mode"])))
+    request = replace(request, needs_primaries="via" not in args.options)
     via = cluster.pick_coordinator(request.key, args.options.get("via", ""))
     cluster.submit(client, via, request, defer="with-next" in args.options)

@@ -212,7 +212,8 @@ class SteppedCluster(TracedCluster):
         ]
         by_coordinator: dict[str, list[ClientPut]] = {}
         for request in requests:
-            by_coordinator.setdefault(self.pick_coordinator(request.key, ""), []).append(request)
+            batch = by_coordinator.setdefault(self.pick_coordinator(request.key, ""), [])
+            batch.append(replace(request, needs_primaries=True))
         with self._auto_deliver():
             for via, batch in by_coordinator.items():
                 self.send(via, *batch)
@@ -285,7 +286,10 @@ class SteppedCluster(TracedCluster):
                 )
                 noun = PAXOS_RESPONSES.get(type(flight.message), "response")
                 required = pluralize(quorum.needed, f"required {noun}")
-                self._insert_receipt(journal_start, flight, f"has {count} of {required}")
+                text = f"has {count} of {required}"
+                if request is not None and quorum.is_reached and request.awaits_primary(quorum):
+                    text += ", but waits for a primary replica"
+                self._insert_receipt(journal_start, flight, text)
             heartbeats = self._receiver_heartbeats(flight)
             newer = [
                 name for name in heartbeats if heartbeats[name] > heartbeats_before.get(name, 0)

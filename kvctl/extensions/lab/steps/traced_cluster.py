@@ -8,6 +8,7 @@ real nodes commit, send, emit and reply.
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -47,6 +48,7 @@ from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link, LinkFault
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
+from kvctl_node.protocol.primary_quorums import count_shortfall
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.topology.initial import initial_topology
@@ -225,6 +227,9 @@ class TracedCluster(SimulatedCluster):
         self.operator_events.append(action.event(name, at_ms=self.wall_ms, seq=seq))
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
+        if isinstance(reply, Failed) and reply.primary_quorums:
+            self.time.after(LATENCY_S, partial(self._follow_redirect, name, reply))
+            return
         super().on_reply(name, reply)
         self.log.on_reply(reply, self.wall_ms)
         if reply.id not in self.pending_requests:
@@ -236,6 +241,29 @@ class TracedCluster(SimulatedCluster):
             self.context_tokens[client, key] = encode_token(context, cluster_id=cluster_id, key=key)
         text, failed = format_reply(reply, request), isinstance(reply, Failed)
         self.journal.append(JournalEntry(EntryKind.ANSWERED, name, text, client, is_failure=failed))
+
+    def _follow_redirect(self, name: str, redirect: Failed) -> None:
+        """Send a request on to the first node that lacks the fewest of its primary replicas.
+
+        The real client chooses in the same way, after asking the nodes which peers they reach.
+        """
+        quorums, responsive = redirect.primary_quorums, self.responsive_nodes()
+
+        def shortfall(node: str) -> int:
+            reached = [peer for peer in responsive if self.can_reach(node, peer)]
+            return count_shortfall(quorums, reached)
+
+        primaries = [node for quorum in quorums for node in quorum.replicas if node in responsive]
+        target = min(primaries, key=shortfall, default=name)
+        logged = self.log.on_redirect(redirect.id, target)
+        if redirect.id in self.pending_requests:
+            self.note(name, f"redirected {logged.client} ({redirect.message})")
+            if primaries and not shortfall(target):
+                outcome = ", which reaches enough primary replicas"
+            else:
+                outcome = " to use fallback nodes, because no node reaches enough primary replicas"
+            self.note("", f"{logged.client} resent the request to {target}{outcome}")
+        super().send(target, replace(logged.request, id=redirect.id, needs_primaries=False))
 
     def _intercept(self, receiver: str, frame: PeerFrame) -> bool:
         """Hold a message in flight for manual delivery, and return True.

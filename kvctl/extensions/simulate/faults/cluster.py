@@ -3,6 +3,10 @@
 At most one node is down and one partition is active at a time, and no disk is ever lost, so every
 guarantee of the store holds. A failed test is therefore the application's failure.
 
+A client that reaches both sides of a partition would be served where most of a key's primary
+replicas are, and its conflicts and stale reads would never be found. During a partition, each
+request is therefore served on the side where it arrives, as if its client were cut off there.
+
 A healthy cluster whose replicas agree only gossips, which no client can observe. It therefore goes
 *idle*: its timers stop until the next request or fault. The nodes then see what they would after a
 suspended machine resumes, and run the overdue timers once. Expiry needs no timer, because a read
@@ -14,6 +18,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import permutations
 
+from msgspec.structs import replace
+
 from kvctl.extensions.simulate.faults.kinds import Fault, Kind
 from kvctl.extensions.simulate.faults.schedule import Schedule
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
@@ -22,7 +28,7 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.core.node import Node
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import REPAIR
-from kvctl_node.protocol.client_messages import ClientAdmin, ClientRequest
+from kvctl_node.protocol.client_messages import ClientAdmin, ClientGet, ClientPut, ClientRequest
 
 CONVERGENCE_TIMEOUT_S = 120.0
 REPAIR_INTERVAL_S = 1.0
@@ -54,6 +60,8 @@ class FaultyCluster(SimulatedCluster):
 
     def deliver_requests(self, via: str, routing_id: bytes, requests: list[ClientRequest]) -> None:
         self._wake()
+        if Kind.PARTITION in self._active:
+            requests = [_accept_fallbacks(request) for request in requests]
         super().deliver_requests(via, routing_id, requests)
 
     def _schedule_wakeup(self, host: Host, node: Node, now: Instant) -> None:
@@ -149,3 +157,10 @@ class FaultyCluster(SimulatedCluster):
             if len({record.digest if record else 0 for record in records}) > 1:
                 return False
         return True
+
+
+def _accept_fallbacks(request: ClientRequest) -> ClientRequest:
+    """Return a request as its client sends it if it can get no quorum of primary replicas."""
+    if isinstance(request, ClientPut | ClientGet) and request.key:
+        return replace(request, needs_primaries=False)
+    return request

@@ -34,6 +34,22 @@ def test_bug_is_found_shrunk_and_replayed_and_its_fix_passes(name) -> None:
     assert search(name, fixed=True, replay=replay, runs=5) is None
 
 
+@pytest.mark.slow
+def test_a_partition_can_make_a_default_cluster_miss_a_write() -> None:
+    def test(sim):
+        def write_then_read(client):
+            with suppress(kvctl.UnavailableError, kvctl.IndeterminateError):
+                client.put("k", "new")
+                with kvctl.connect() as reader:
+                    assert b"new" in reader.get("k").values, "stale read"
+
+        sim.client().put("k", "old")
+        sim.run(write_then_read)
+
+    with pytest.raises(AssertionError, match="stale read"):
+        kvctl.simulate(nodes=5, faults=["partition"])(test)()
+
+
 @pytest.mark.long
 def test_reports_do_not_depend_on_the_hash_seed(request) -> None:
     code = "from tests.support.buggy_programs import *; print(*map(search, PROGRAMS))"

@@ -1,0 +1,54 @@
+"""A check keeps some of its clients on each side of a partition."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
+from kvctl.extensions.targets.native_sides import ClientSides
+from kvctl_node.errors import UnavailableError
+
+NODES = ("n1", "n2", "n3", "n4", "n5")
+PARTITION = PlannedFault(1, FaultKind.PARTITION, 0, 1, ("n1", "n2"))
+
+
+def inject(sides, fault):
+    lifecycle = sides.track(fault, iter([0, 7]))
+    assert next(lifecycle) == 0
+    return lifecycle
+
+
+def placement(sides):
+    return Counter(sides.coordinator(client) for client in range(18))
+
+
+def test_clients_are_spread_over_both_sides_until_the_heal():
+    sides = ClientSides(NODES)
+    lifecycle = inject(sides, PARTITION)
+    assert placement(sides) == {"n1": 3, "n2": 3, "n3": 2, "n4": 2, "n5": 2, None: 6}
+    assert next(lifecycle) == 7
+    assert placement(sides) == {None: 18}
+
+
+def test_no_client_is_placed_on_a_node_that_is_down():
+    sides = ClientSides(NODES)
+    kill = inject(sides, PlannedFault(2, FaultKind.KILL, 0, 1, ("n1", "n2", "n3")))
+    assert placement(sides) == {None: 18}
+    partition = inject(sides, PARTITION)
+    assert placement(sides) == {"n4": 3, "n5": 3, None: 12}
+    next(kill)
+    assert placement(sides).keys() == {*NODES, None}
+    next(partition)
+
+
+def test_a_partition_that_could_not_be_injected_places_no_client():
+    def fail():
+        raise UnavailableError("no node responded")
+        yield
+
+    sides = ClientSides(NODES)
+    with pytest.raises(UnavailableError):
+        next(sides.track(PARTITION, fail()))
+    assert placement(sides) == {None: 18}
