@@ -8,6 +8,10 @@ is repeated: some node must have had a backlog, and enough nodes must be able to
 A node also rejects the requests beyond its in-flight limit, which several bulk operations can
 exceed together. That rejection names its cause, and is repeated without a backlog.
 
+In sloppy mode, an overwrite can also succeed without the primary replicas that have a backlog, and
+miss the versions that they hold. Such a write counts as indeterminate (`backlog_error`), so it is
+repeated too.
+
 A retry is a new request, so the caller has to replace the earlier attempt (see `unknown_attempt`).
 """
 
@@ -19,17 +23,19 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kvctl.client.outcome import has_cause
+from kvctl.client.request import PendingPut
 from kvctl.text.node_names import summarize_list
 from kvctl.transfer.writes.unknown_attempt import AttemptFinder, Key
 from kvctl.transfer.writes.usable_nodes import UsableNodes
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, OverloadedError, StoreError, UnavailableError
-from kvctl_node.protocol.client_messages import FailureCause
+from kvctl_node.protocol.client_messages import FailureCause, PutDone
 from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 
 if TYPE_CHECKING:
     from kvctl.client import Client, KeyValueClient
+    from kvctl.client.batch_protocols import BatchRequest
 
 WAIT_MAX_S = 120.0
 """How long a write is repeated after its first failure."""
@@ -50,6 +56,18 @@ def bulk_in_flight(client: KeyValueClient, backpressure: Backpressure | None) ->
     """
     usual = client.usual_in_flight
     return usual if backpressure is None else max(usual, backpressure.admitted_in_flight)
+
+
+def backlog_error(request: BatchRequest) -> IndeterminateError | None:
+    """Return an error if a backlog made a successful overwrite check too few replicas. HOT PATH."""
+    reply = request.reply if type(request) is PendingPut else None
+    if type(reply) is not PutDone or not reply.backlogged:
+        return None
+    return IndeterminateError(
+        "the write was stored, but older versions may remain as siblings on "
+        f"{summarize_list(reply.backlogged)}, where memtables are waiting to be flushed",
+        hint="repeat this command when `kvctl status` shows that all nodes accept writes",
+    )
 
 
 def _exceeded_request_limit(error: StoreError) -> bool:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvctl.client import Pending
 from kvctl.client.results import cover_requests
-from kvctl.transfer.writes.backpressure import Backpressure, bulk_in_flight
+from kvctl.transfer.writes.backpressure import Backpressure, backlog_error, bulk_in_flight
 from kvctl.transfer.writes.unknown_attempt import UnknownAttempt
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, StoreError
@@ -43,10 +43,12 @@ def delete_keys(
     single replica, where the next write of the key would miss it, and later conflict with it.
 
     A delete without a context is repeated only if it was rejected, because it could otherwise also
-    delete a lock that was taken after its first attempt.
+    delete a lock that was taken after its first attempt. The exception is one that a backlog kept
+    from checking enough replicas, which cannot happen to a linearizable key.
     """
     contexts = dict(contexts)
     unknown_attempts: dict[bytes, list[UnknownAttempt]] = {}
+    unchecked: set[bytes] = set()
 
     def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         requests: list[BatchRequest] = []
@@ -54,10 +56,16 @@ def delete_keys(
             for key in keys:
                 with_context: WriteOptions = {**options, "context": contexts[key]}
                 requests.append(batch.delete(key, **with_context))
+        errors: dict[bytes, StoreError] = {}
         for request in requests:
-            if isinstance(request.error, IndeterminateError) and isinstance(request, Pending):
-                unknown_attempts.setdefault(request.key, []).append(UnknownAttempt(request))
-        return {request.key: request.error for request in requests if request.error is not None}
+            if request.error is not None:
+                errors[request.key] = request.error
+                if isinstance(request.error, IndeterminateError) and isinstance(request, Pending):
+                    unknown_attempts.setdefault(request.key, []).append(UnknownAttempt(request))
+            elif (error := backlog_error(request)) is not None:
+                errors[request.key] = error
+                unchecked.add(request.key)
+        return errors
 
     def delete_again(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         assert backpressure is not None
@@ -73,7 +81,9 @@ def delete_keys(
     if backpressure is None:
         return errors
     return backpressure.repeat(
-        errors, delete_again, is_idempotent=lambda key: contexts[key] is not None
+        errors,
+        delete_again,
+        is_idempotent=lambda key: contexts[key] is not None or key in unchecked,
     )
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from kvctl.client import Batch, Pending
 from kvctl.errors import ClusterUnreachableError
-from kvctl.transfer.writes.backpressure import BACKPRESSURE_ERRORS, Backpressure
+from kvctl.transfer.writes.backpressure import BACKPRESSURE_ERRORS, Backpressure, backlog_error
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.outage import OutageDetector, StalledError, join_hints
 from kvctl.transfer.writes.record_writes import RecordWrite
@@ -133,7 +133,11 @@ class RecordWriter:
         if error is None:
             outage.consecutive_failures = 0
             write.acknowledged += 1
-            if write.acknowledged == write.requests and not write.failed:
+            if (error := backlog_error(request)) is not None:
+                assert isinstance(request, Pending)
+                write.unknown_attempts += (UnknownAttempt(request),)
+                self._fail(write, error)
+            elif write.acknowledged == write.requests and not write.failed:
                 self._succeed(write)
             return
         if isinstance(error, IndeterminateError) and isinstance(request, Pending):

@@ -142,7 +142,7 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
             if coordinator is not None:
                 self._table.step(coordinator, now, coordinator.on_reply, sender, message)
         elif isinstance(message, ReplicaRefused):
-            self.on_link_lost(sender, now)
+            self._on_failure(sender, message, now)
 
     def _on_ack(self, sender: str, except_indices: Sequence[int], now: Instant) -> None:
         """Count an acknowledgment, detaching the requests that the replica reports separately."""
@@ -245,13 +245,20 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
         return not self.answered
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
+        self._on_failure(peer, None, now)
+
+    def _on_failure(self, peer: str, rejection: ReplicaRefused | None, now: Instant) -> None:
+        """Pass a peer's rejection, or else the loss of its link, on to each request."""
         if not self._quorum.is_waiting_for(peer):
             return
         if self._needs_replies:
             self._detach_all()
         self._quorum.add_failure(peer)
         for _, coordinator in self._waiting_detached():
-            self._table.step(coordinator, now, coordinator.on_link_lost, peer)
+            if rejection is None:
+                self._table.step(coordinator, now, coordinator.on_link_lost, peer)
+            else:
+                self._table.step(coordinator, now, coordinator.on_reply, peer, rejection)
         self._check_progress()
 
     def on_deadline(self, now: Instant) -> None:

@@ -17,7 +17,9 @@ round trip that rarely finds anything new, so the coordinator supersedes its own
 replicates immediately. A replica that held a different record reports it with its acknowledgment.
 The client gets a response once W replicas have stored the put and R have confirmed or reported what
 they held. If R + W > N, those R replicas have seen every acknowledged write. In sloppy mode, if
-fewer than R replicas are reachable, the coordinator waits for all reachable ones.
+fewer than R replicas are reachable, the coordinator waits for all reachable ones. If a flush
+backlog is what kept primaries from reporting, the response names them, so that a bulk command can
+repeat the put.
 
 If a replica reports an unknown version, the write first gets a replacement dot that also supersedes
 that version (`kvctl_node.causality.dvvset` explains why a new dot is needed). This happens at most
@@ -65,6 +67,7 @@ from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError,
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, PutDone, PutKind
 from kvctl_node.protocol.peer_messages import (
+    FLUSH_BACKLOG,
     ReplicaPut,
     ReplicaPutAck,
     ReplicaPutReport,
@@ -113,6 +116,8 @@ class PutCoordinator(RequestCoordinator):
     """Whether the put asked for reports only so that idempotency records can be evicted."""
     _has_report = False
     """Whether any replica reported a different previous record, even after the response."""
+    _backlogged: tuple[str, ...] = ()
+    """The nodes whose flush backlog kept them from reporting their versions."""
 
     def __init__(
         self,
@@ -204,6 +209,8 @@ class PutCoordinator(RequestCoordinator):
                 self._quorum.add_ack(sender)
                 self._check_acks(now)
         elif isinstance(message, ReplicaRefused):
+            if self._state is _OVERWRITING and message.reason == FLUSH_BACKLOG:
+                self._backlogged += (sender,)
             self.on_link_lost(sender, now)
         elif (prior := self._read_in_progress) and prior.add_reply(sender, message):
             self._check_read(prior, now)
@@ -561,8 +568,17 @@ class PutCoordinator(RequestCoordinator):
             and self._state is _OVERWRITING
             and not has_live_value(minted.base.content, self.began.wall_ms)
         )
+        backlogged = self._backlogged
+        if backlogged and self._read_quorum is not None:
+            backlogged = self._read_quorum.find_missing_primaries(backlogged)
         return put_responses.put_done(
-            self.origin.request_id, minted, self.here.name, acked, self._plan, was_absent
+            self.origin.request_id,
+            minted,
+            self.here.name,
+            acked,
+            self._plan,
+            was_absent=was_absent,
+            backlogged=backlogged,
         )
 
     def _fail_replicating(self) -> None:

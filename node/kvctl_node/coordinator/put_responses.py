@@ -39,6 +39,7 @@ from kvctl_node.protocol.client_messages import (
     UpdateOperation,
 )
 from kvctl_node.protocol.events import KeyWritten
+from kvctl_node.protocol.peer_messages import FLUSH_BACKLOG
 from kvctl_node.replication.replica.local_replica import MintedVersion
 
 
@@ -48,7 +49,9 @@ def put_done(
     coordinator: str,
     acked: list[str],
     plan: ReplicaPlan,
+    *,
     was_absent: bool,
+    backlogged: tuple[str, ...],
 ) -> PutDone:
     """Return the success response for a put that has reached its write quorum."""
     return PutDone(
@@ -61,6 +64,7 @@ def put_done(
         plan.degraded,
         _hint_holders(plan, coordinator) if plan.degraded else {},
         was_absent=was_absent,
+        backlogged=backlogged,
     )
 
 
@@ -171,7 +175,7 @@ def no_primary_for_delete(request_id: int, plan: ReplicaPlan) -> Failed:
 def storage_backpressure(request_id: int, here: CoordinatingNode) -> Failed:
     """Return the `overloaded` failure for a coordinator whose storage is not accepting writes."""
     if here.storage.has_space():
-        cause, reason = FailureCause.OTHER, "too many memtables are waiting to be flushed"
+        cause, reason = FailureCause.OTHER, FLUSH_BACKLOG
         hint = "retry at a lower write rate; if this persists, run `kvctl status`"
     else:
         cause, reason = FailureCause.DISK_FULL, "its disk is full"

@@ -135,6 +135,13 @@ class Quorum:
             for group in self.groups
         )
 
+    def find_missing_primaries(self, nodes: Collection[str]) -> tuple[str, ...]:
+        """Return those of `nodes` that are primaries in a group in which too few acknowledged."""
+        short = [group for group in self.groups if group.count_primaries(self.acked) < group.needed]
+        return tuple(
+            node for node in nodes if any(group.count_primaries([node]) for group in short)
+        )
+
     @property
     def is_pending(self) -> bool:
         """Whether any node that counts toward the quorum has yet to reply."""

@@ -300,6 +300,9 @@ class PutDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=33):
     removed."""
     was_absent: bool = False
     """True if the write is a delete, and the key is known to have had no value."""
+    backlogged: tuple[str, ...] = ()
+    """The primary replicas that rejected an overwrite because of a flush backlog, if fewer than R
+    others reported their versions. A version that only they hold remains as a sibling."""
 
 
 @final

@@ -79,6 +79,8 @@ class Case(NamedTuple):
     fault: str
     layout: str
     mode: str
+    is_stale: bool = False
+    """Whether n1 has missed the earlier contents, and gets no hints until the command ends."""
 
 
 def draw_case(rng, layouts=(*LAYOUTS, *USUAL_LAYOUTS * 3)):
@@ -192,24 +194,18 @@ def schedule_fault(disks, rng, fault):
     return cancel, lambda: advance_to(0)
 
 
-def may_miss_a_version(disks, layout):
+def may_miss_a_version(disks, layout, fault):
     """Return whether an exception in `guarantees` applies, as it would to any client's requests.
 
-    These are a failover between running data centers, and an overwrite that a sloppy quorum
-    acknowledged after reading fewer than R primaries. Neither matters if the other nodes are down
-    throughout.
+    These are a failover between running data centers, and a sloppy overwrite for which a fault
+    has left fewer than R primaries. Neither matters if the other nodes are down throughout.
     """
     quorum, requests = disks.cluster.config.quorum, disks.client.remembered
     if layout.down:
         return False
     if layout.replicas:  # These layouts have no fallback nodes.
         return any(request.failover_dc for request in requests)
-    replies = [put.reply for put in requests if put.overwrites and put.reply]
-    return quorum.mode == "sloppy" and any(
-        len(reply.acked) - len(reply.hinted) < quorum.r
-        for reply in replies
-        if reply.hinted or quorum.w < quorum.r
-    )
+    return quorum.mode == "sloppy" and quorum.r == quorum.n and fault != "none"
 
 
 def run_case(case, rng, monkeypatch, directory):
@@ -220,9 +216,12 @@ def run_case(case, rng, monkeypatch, directory):
         monkeypatch, layout.nodes, quorum, replicas=layout.replicas, w=layout.w, level=layout.level
     )
     cluster = disks.cluster
-    cluster.rules.clear()  # Deliver hints.
+    if not case.is_stale:
+        cluster.rules.clear()  # Deliver hints.
     with disks.driver:
+        cluster.hosts["n1"].storage.full = case.is_stale
         run, expected = COMMANDS[case.command](disks, rng, layout, directory)
+        cluster.hosts["n1"].storage.full = False
         if layout.down:
             cluster.run_for(1)  # Replicate the earlier contents.
             for name in layout.down:
@@ -237,7 +236,8 @@ def run_case(case, rng, monkeypatch, directory):
             code = run()
         except StoreError as error:
             code = exit_code_of(error)
-        if code == ExitCode.DONE and not may_miss_a_version(disks, layout):
+        cluster.rules.clear()
+        if code == ExitCode.DONE and not may_miss_a_version(disks, layout, case.fault):
             cancel_fault()
             if layout.has_spare and case.fault in ("none", "down", "kill"):
                 assert contents_without_a_node(disks, rng, running) == expected

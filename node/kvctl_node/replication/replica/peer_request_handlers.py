@@ -18,6 +18,7 @@ from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.events import CopyStored
 from kvctl_node.protocol.peer_messages import (
     CORRUPT_RECORDS,
+    FLUSH_BACKLOG,
     ObjectPut,
     RelayedPut,
     ReplicaGet,
@@ -177,7 +178,8 @@ class ReplicaService:
             self.reject(sender, message.id, FailureKind.UNAVAILABLE, "deadline exceeded")
             return True
         if not self._storage.accepts_writes():
-            self.reject(sender, message.id, FailureKind.OVERLOADED, "not accepting writes")
+            reason = FLUSH_BACKLOG if self._storage.has_space() else "not accepting writes"
+            self.reject(sender, message.id, FailureKind.OVERLOADED, reason)
             return True
         return False
 
