@@ -38,6 +38,8 @@ from kvctl.client.stale_reads import StaleReader
 from kvctl.client.thread_slot import ThreadSlot
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
+from kvctl.paths.fixture_guard import GuardedClient
+from kvctl.paths.selection import unnamed_cluster
 from kvctl.text.node_names import sort_names, summarize_list
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, Quorum
@@ -104,15 +106,18 @@ def connect(
             limit is raised as needed.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
+    unnamed = None
     if (create := simulated_connect.get()) is None:
         directory, config = open_cluster(cluster, home)
+        unnamed = unnamed_cluster(cluster, home, directory.name)
         create = partial(Client, config, directory.keys)
     client = create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
+    client._unnamed = unnamed
     client.remember(remember)
     return client
 
 
-class BaseClient:
+class BaseClient(GuardedClient):
     """The state and the non-blocking methods that `Client` and `AsyncClient` share."""
 
     _loop_class = RequestLoop
@@ -233,6 +238,7 @@ class BaseClient:
         **options: Options.kwargs,
     ) -> PendingT:
         """Build and submit a request that the caller is about to wait for. HOT PATH."""
+        self._check_cluster()
         self._loop.catch_up(will_wait=True)
         pending = build(*arguments, **options)
         connections = self._loop.router.connections
@@ -464,6 +470,7 @@ class Client(BaseClient, KeyValueClient):
         """
         from kvctl.client.batch import Batch  # noqa: PLC0415 - keeps `kvctl get` fast
 
+        self._check_cluster()
         self._loop.refresher.start()
         if not self._loop.refresher.is_current:  # A routine refresh may be waiting for a slow node.
             self._loop.refresher.wait_for_topology()

@@ -25,6 +25,7 @@ from kvctl.client.operations import (
     WriteOptions,
 )
 from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
+from kvctl.paths.fixture_guard import GuardedClient
 from kvctl_node.config.data_centers import Quorum
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from kvctl.client.scans import ScanGaps
 
 
-class KeyValueClient(ABC):
+class KeyValueClient(GuardedClient, ABC):
     """A blocking client of any engine, as returned by `connect` and `Cluster.client`.
 
     It has `get`, `put`, `delete`, `increment`, `set_add`, `set_remove`, `scan`, `close` and a

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kvctl.engine.base import Engine, EngineOptions
 from kvctl.errors import HomeError, SimulationError
 from kvctl.paths import DEFAULT_ENGINE, check_selection, choose_cluster, cluster_directory
+from kvctl.paths.fixture_guard import reject_guarded_selection
+from kvctl.paths.selection import unnamed_cluster
 from kvctl_node.errors import ConfigError, StoreError
 
 if TYPE_CHECKING:
@@ -53,6 +54,8 @@ def open_engine(options: EngineOptions, engine: str | None = None) -> Engine:
     engine that its directory records. Raises `ConfigError` if that engine is unknown.
     """
     if url := _selected_url(options.cluster):
+        if options.cluster is None:
+            reject_guarded_selection()
         return _load(ENGINES[url.partition("://")[0]].url)(options._replace(cluster=url))
     name = engine or recorded_engine(options.cluster, options.home)
     if name not in ENGINES:
@@ -120,14 +123,19 @@ def connect(
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     home = check_selection(cluster, home)
-    create: Callable[..., KeyValueClient]
+    options: dict[str, Any] = {
+        "timeout_s": timeout_s,
+        "dc": dc,
+        "level": level,
+        "allow_stale": allow_stale,
+    }
     if _is_simulated(cluster):
         from kvctl.client.client import connect  # noqa: PLC0415 - most commands need no client
 
-        create = partial(connect, remember=remember)
-    else:
-        create = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect
-    return create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
+        return connect(remember=remember, **options)
+    client = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect(**options)
+    client._unnamed = unnamed_cluster(cluster, home, client.cluster)
+    return client
 
 
 def connect_async(
@@ -150,14 +158,21 @@ def connect_async(
     built-in engine has raise `InvalidRequestError` (see `kvctl help cassandra`).
     """
     home = check_selection(cluster, home)
-    create: Callable[..., AsyncClient]
+    options: dict[str, Any] = {
+        "timeout_s": timeout_s,
+        "dc": dc,
+        "level": level,
+        "allow_stale": allow_stale,
+    }
     if _is_simulated(cluster):
         from kvctl.client.async_client import connect_async  # noqa: PLC0415 - loads asyncio
 
-        create = partial(connect_async, remember=remember)
-    else:
-        create = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect_async
-    return create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
+        return connect_async(remember=remember, **options)
+    client = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect_async(
+        **options
+    )
+    client._unnamed = unnamed_cluster(cluster, home, client.cluster)
+    return client
 
 
 def recorded_engine(cluster: str | None, home: Path | None = None) -> str:

@@ -1,6 +1,7 @@
 """Where clusters are stored on disk, whatever their engine.
 
 * `selection`: finds the home directory and its clusters, and selects the one that a command uses.
+* `fixture_guard`: keeps a test that has a cluster fixture from using the everyday cluster.
 * `directory`: the files of one cluster, which only their owner can read.
 * `format_marker`: the file that locks out earlier releases and identifies a copied directory.
 * `lock`: lets only one command at a time modify a cluster.

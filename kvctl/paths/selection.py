@@ -11,6 +11,7 @@ from pathlib import Path
 
 from kvctl.errors import ClusterNotFoundError, HomeError
 from kvctl.paths.directory import HOME_HINT, ClusterDirectory
+from kvctl.paths.fixture_guard import UnnamedCluster, reject_guarded_selection, selection_in
 from kvctl_node.config import NAME_PATTERN, ClusterConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
@@ -101,6 +102,8 @@ def choose_cluster(requested: str | None = None, home: Path | None = None) -> st
             "the cluster name is empty",
             hint="specify a name, or omit -c to use KVCTL_CLUSTER or the only existing cluster",
         )
+    if requested is None and home is None:
+        reject_guarded_selection()
     named = requested or os.environ.get("KVCTL_CLUSTER")
     if named:
         return named
@@ -113,6 +116,16 @@ def choose_cluster(requested: str | None = None, home: Path | None = None) -> st
         f"no cluster selected, and {len(names)} clusters exist: {', '.join(names)}",
         hint="select one with `-c NAME`, or set KVCTL_CLUSTER",
     )
+
+
+def unnamed_cluster(requested: str | None, home: Path | None, name: str) -> UnnamedCluster | None:
+    """Describe a new client's cluster, or return None if the caller has specified it."""
+    if requested is not None or home is not None:
+        return None
+    try:
+        return UnnamedCluster(selection_in(os.environ), str(home_directory()), name)
+    except HomeError:  # A cluster that is selected by its URL needs no home.
+        return UnnamedCluster(selection_in(os.environ), "", name)
 
 
 def mark_as_temporary(home: Path) -> None:

@@ -122,6 +122,7 @@ class AsyncCassandraClient(AsyncClient):
     async def _set_up(self, step: Callable[[CassandraClient], T]) -> T:
         """Run a step that blocks until the client is ready, in the setup thread if it is not."""
         self._check_open()
+        self._check_cluster()
         if self._client is not None and self._client.is_ready:
             return step(self._client)
         self._owner.claim()

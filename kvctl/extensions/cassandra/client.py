@@ -58,6 +58,7 @@ class CassandraClient(KeyValueClient):
         self, operation: Operation, key: str | bytes, argument: Any, options: AnyOptions
     ) -> KeyRequest:
         """Return a request that is ready to send. Raises `StoreError`."""
+        self._check_cluster()
         return new_request(self._table, operation, key, argument, options)
 
     def start_get(self, key: bytes, options: GetOptions) -> Callable[[], CassandraGetResult]:
@@ -68,6 +69,7 @@ class CassandraClient(KeyValueClient):
 
     def new_scan(self, query: ScanQuery) -> RecordScan:
         """Return a scan that is ready to request its first page. Raises `StoreError`."""
+        self._check_cluster()
         return RecordScan(self._table, query)
 
     def scan(
@@ -104,6 +106,7 @@ class CassandraClient(KeyValueClient):
         """Create a batch of writes. Their timestamps always keep the writes to a key in order."""
         if in_flight is not None and in_flight < 1:
             raise InvalidRequestError(f"`in_flight` must be a positive integer, not {in_flight}")
+        self._check_cluster()
         return CassandraBatch(
             self._table, in_flight or self.usual_in_flight, on_done, raise_errors=raise_errors
         )

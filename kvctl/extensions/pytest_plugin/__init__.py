@@ -20,7 +20,7 @@
 * `shared_clusters`: resets the shared clusters between tests.
 * `baseline`: the members, settings and gateways that a reset restores.
 * `fixture_uses`: detects which clusters a test obtains.
-* `selection`: points `kvctl.connect()` and child commands at the first of them.
+* `selection`: points `kvctl.connect()` and child commands at the first of them, and at no other.
 * `options`: the command-line options and configuration settings.
 * `assert_rewriting`: keeps pytest from recompiling kvctl's modules.
 * `checks`: implements `kvctl_check`.
@@ -87,19 +87,28 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[USES] = FixtureUses(config.stash[SHARED])
 
 
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Also treat any cluster that the project has selected at import time as the everyday one."""
+    session.config.stash[USES].selection.note_everyday()
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
     """Provide the test's cluster before its other fixtures, which may connect to it.
 
     A named cluster, or a project's replacement for a cluster fixture, starts in pytest's usual
     order, because an earlier fixture may set `KVCTL_HOME`. If it started first, it could open the
-    user's own cluster of that name, which the reset would erase.
+    user's own cluster of that name, which the reset would erase. Until it has started, calls that
+    name no cluster fail.
     """
     uses = item.config.stash[USES]
     uses.begin_test()
-    if not isinstance(item, pytest.Function) or not (name := _declared_cluster_fixture(item)):
+    if not isinstance(item, pytest.Function):
         return (yield)
-    if (definition := _builtin_definition(item, name)) is None:
+    name = _declared_cluster_fixture(item)
+    if name or {"kvctl_cluster_factory", "kvctl_env"}.intersection(item.fixturenames):
+        uses.selection.guard()
+    if not name or (definition := _builtin_definition(item, name)) is None:
         return (yield)
     if cluster_name := NAMED_CLUSTERS.get(definition):
         uses.selection.select_name(cluster_name)

@@ -12,6 +12,9 @@ import pytest
 if TYPE_CHECKING:
     from kvctl.api import Cluster
 
+_INHERITED = dict(os.environ)
+"""The environment when pytest loaded the plugin, before any `conftest.py` could change it."""
+
 
 class Selection:
     """The values of `KVCTL_HOME` and `KVCTL_CLUSTER` while one test runs."""
@@ -20,6 +23,22 @@ class Selection:
         self._selected: dict[str, str] = {}
         self._outside: dict[str, str | None] = {}
         """The values to restore after the test."""
+        self._everyday: list[dict[str, str]] = [_INHERITED]
+        """The environments in which the process ran outside of any fixture."""
+        self._guard = pytest.MonkeyPatch()
+
+    def note_everyday(self) -> None:
+        """Record the current selection as one that no test with a cluster may use."""
+        self._everyday.append(dict(os.environ))
+
+    def guard(self) -> None:
+        """Forbid the everyday selections until the test ends, except that of its own cluster."""
+        from kvctl.paths import fixture_guard  # noqa: PLC0415 - loads the configuration code
+
+        guarded = {fixture_guard.selection_in(variables) for variables in self._everyday}
+        if self._selected:
+            guarded.discard(fixture_guard.selection_in(os.environ))
+        self._guard.setenv(fixture_guard.GUARD_VARIABLE, fixture_guard.encode_guard(guarded))
 
     def select(self, cluster: Cluster) -> None:
         """Point the variables at `cluster`, unless the test has already obtained another."""
@@ -34,11 +53,13 @@ class Selection:
         self._outside = {name: os.environ.get(name) for name in variables} | self._outside
         self._selected = variables
         os.environ.update(variables)
+        self.guard()
 
     def end_test(self) -> None:
         """Restore the variables, except those that a fixture's teardown has already restored."""
         self._adopt_changes()
         _assign(self._outside)
+        self._guard.undo()
         self._selected, self._outside = {}, {}
 
     @contextmanager

@@ -354,3 +354,74 @@ def test_an_invalid_setting_is_a_usage_error(project: Project) -> None:
     code, output = project.pytest("-o", "kvctl_env=maybe")
     assert code == pytest.ExitCode.USAGE_ERROR
     assert "kvctl_env must be true or false" in output
+
+
+CONNECTS_TOO_EARLY = """
+import asyncio, os, subprocess, sys
+import kvctl, pytest
+from kvctl.extensions.pytest_plugin import factories
+
+AT_IMPORT = [kvctl.connect(), kvctl.client.connect()]
+ASYNC_AT_IMPORT = kvctl.connect_async()
+NAMED = kvctl.connect("default")
+everyday_proc = factories.kvctl_proc(name="default")
+
+def assert_refused():
+    for client in AT_IMPORT:
+        for call in (lambda: client.put("real", "test"), client.batch):
+            with pytest.raises(kvctl.InvalidRequestError, match="import time"):
+                call()
+    with pytest.raises(kvctl.InvalidRequestError, match="import time"):
+        asyncio.run(ASYNC_AT_IMPORT.put("real", "test"))
+
+@pytest.fixture
+def early():
+    assert_refused()
+    with pytest.raises(kvctl.InvalidRequestError, match="cluster fixture"):
+        kvctl.connect()
+    command = [sys.executable, "-m", "kvctl", "put", "real", "test"]
+    assert b"cluster fixture" in subprocess.run(command, capture_output=True).stderr
+
+@pytest.fixture
+def kvctl_cluster():
+    with kvctl.Cluster(nodes=1) as cluster:
+        assert_refused()
+        yield cluster
+
+def test_own_cluster(early, kvctl_cluster):
+    assert_refused()
+    assert NAMED.get("real").value == b"data"
+    with kvctl.connect() as client:
+        client.put("real", "test")
+
+def test_factory(early, kvctl_cluster_factory):
+    pass
+
+def test_shared_cluster(kvctl_client):
+    assert_refused()
+
+def test_no_cluster():
+    assert AT_IMPORT[0].get("real").value == kvctl.connect().get("real").value == b"data"
+
+def test_the_fixture_names_the_everyday_cluster(everyday_proc):
+    AT_IMPORT[0].put("other", "test")
+    assert kvctl.connect().get("other").found
+"""
+
+
+@pytest.mark.sample("inferred", ci="all")
+@pytest.mark.parametrize("selection", ["inferred", "exported"])
+def test_a_client_from_before_the_test_cluster_fails_instead_of_using_the_everyday_one(
+    project: Project, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, selection: str
+) -> None:
+    project.write("tests/test_app.py", CONNECTS_TOO_EARLY)
+    if selection == "exported":
+        monkeypatch.setenv("KVCTL_CLUSTER", "default")
+    with kvctl.Cluster(name="default", home=tmp_path / "home", nodes=1) as everyday:
+        try:
+            with everyday.client() as client:
+                client.put("real", "data")
+            code, output = project.pytest()
+        finally:
+            everyday.down(purge=True)
+    assert code == 0, output
