@@ -53,6 +53,7 @@ from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import PastedCommands
+from kvctl.dashboard.pasting import pasted_text
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, Palette, is_typing
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.slow_motion import POLL_INTERVAL_S, SlowMotionControl
@@ -63,7 +64,7 @@ from kvctl.dashboard.traffic.control import TrafficControl
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
-from kvctl.dashboard.widgets.prompt import PromptLine, pasted_text
+from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
+from kvctl.dashboard.pasting import PasteSplitter, hide_controls
 from kvctl.terminal.display import UTF8, limited_encoding
 
 _LEGACY_MOUSE_REPORT = re.compile(rb"\x1b\[M(?:...|(?P<incomplete>.{0,2}\Z))", re.DOTALL)
@@ -30,14 +31,22 @@ class InputDecoder:
         self._decoder = codecs.getincrementaldecoder(encoding)("replace")
         self._incomplete_report = b""
         self._incomplete_key = ""
+        self._pastes = PasteSplitter()
 
     def decode(self, data: bytes, final: bool = False) -> str:
         """Return the characters that `data` completes."""
+        text = "".join(
+            hide_controls(self._decoder.decode(part)) if is_pasted else self._decode_keys(part)
+            for part, is_pasted in self._pastes.split(data)
+        )
+        return text + self._incomplete_key + self._decoder.decode(b"", final) if final else text
+
+    def _decode_keys(self, data: bytes) -> str:
         data, self._incomplete_report = self._incomplete_report + data, b""
-        decoded = self._decoder.decode(_LEGACY_MOUSE_REPORT.sub(self._drop_report, data), final)
+        decoded = self._decoder.decode(_LEGACY_MOUSE_REPORT.sub(self._drop_report, data))
         text = self._incomplete_key + decoded
         self._incomplete_key = ""
-        if not final and (incomplete := _INCOMPLETE_KEY.search(text)):
+        if incomplete := _INCOMPLETE_KEY.search(text):
             self._incomplete_key = incomplete[0]  # The next call continues this escape sequence.
             text = text[: incomplete.start()]
         return _COMPOSED_TEXT.sub(_split_key_event, text)

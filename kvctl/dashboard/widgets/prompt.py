@@ -22,6 +22,7 @@ from textual.suggester import Suggester
 from textual.widget import Widget
 from textual.widgets import Input, Static
 
+from kvctl.dashboard.pasting import pasted_text
 from kvctl.text.escaping import shell_quote
 from kvctl.text.typed_commands import ends_in_quotes, strip_blanks
 from kvctl.text.width import cell_width, stabilize_width
@@ -137,11 +138,6 @@ def mask_undrawable(text: str) -> str:
     The result has the same number of characters as `text`.
     """
     return stabilize_width(text, lambda _: PLACEHOLDER)
-
-
-def pasted_text(event: Paste) -> str:
-    """Return the text of a paste with LF line endings. Terminals send carriage returns instead."""
-    return event.text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 HISTORY_LINES_MAX = 100

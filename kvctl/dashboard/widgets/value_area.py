@@ -16,8 +16,9 @@ from textual.events import Paste
 from textual.widgets import TextArea
 from textual.widgets.text_area import Edit, EditResult
 
+from kvctl.dashboard.pasting import pasted_text
 from kvctl.dashboard.widgets.glyphs import WARN
-from kvctl.dashboard.widgets.prompt import PLACEHOLDER, mask_undrawable, pasted_text
+from kvctl.dashboard.widgets.prompt import PLACEHOLDER, mask_undrawable
 from kvctl.text.width import MARKS_MAX, stabilize_width
 
 PLACEHOLDER_STYLE = f"underline {WARN}"

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 from textual._xterm_parser import XTermParser
 
+from kvctl.dashboard.terminal_encoding import InputDecoder
 from tests.dashboard.actions.test_editing import open_editor
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import misrendered_lines
@@ -38,7 +39,7 @@ def pasted(text: str) -> str:
 
 def send(dashboard: Dashboard, data: str) -> None:
     """Deliver the events that Textual makes of a terminal's input."""
-    for event in XTermParser().feed(data):
+    for event in XTermParser().feed(InputDecoder("utf-8").decode(data.encode())):
         dashboard.app.post_message(event)
 
 
@@ -57,6 +58,17 @@ def test_the_editor_stores_any_text(enter: Callable[[str], str]) -> None:
             await open_editor(dashboard, "", number)
             assert await stored_by(dashboard, enter(text * 2) + SAVE) == text * 2
             assert misrendered_lines(dashboard.lines, 120) == []
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_pasted_control_codes_are_text_and_not_keys() -> None:
+    text = "a\x1b[31mred\x1b[0m\nq\0"
+
+    async def scenario(dashboard: Dashboard) -> None:
+        assert await stored_by(dashboard, f":put k {pasted(text)}{ENTER}") == text
+        await open_editor(dashboard, "")
+        assert await stored_by(dashboard, pasted(text) + SAVE) == text
 
     run_dashboard(scenario, *busy_cluster())
 

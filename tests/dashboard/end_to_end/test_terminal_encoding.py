@@ -3,8 +3,11 @@
 import sys
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from textual._xterm_parser import XTermParser
 
+from kvctl.dashboard.pasting import PASTE_END, PASTE_START, pasted_text
 from kvctl.dashboard.terminal_encoding import InputDecoder
 from tests.dashboard.end_to_end.terminal import Terminal
 
@@ -35,6 +38,18 @@ def test_text_from_an_input_method_arrives_as_its_characters(split):
     sequence = f"\x1b[0;1;{':'.join(str(ord(character)) for character in text)}u".encode()
     chunks = map(InputDecoder("utf-8").decode, (sequence[:split], sequence[split:]))
     assert "".join(key.character for key in XTermParser().feed("".join(chunks))) == text
+
+
+PASTED = ("a", "é", "\n", "\0", "\x1b", "\x1b[31m", "\x1b[M", "\x1b[201", PASTE_START)
+
+
+@given(st.lists(st.sampled_from(PASTED), min_size=1).map("".join), st.integers(1, 20))
+def test_a_paste_arrives_whole_however_it_is_split(text, size):
+    data = f"x{PASTE_START}{text}{PASTE_END}y".encode() * 2
+    chunks = (data[start : start + size] for start in range(0, len(data), size))
+    events = XTermParser().feed("".join(map(InputDecoder("utf-8").decode, chunks)))
+    received = [getattr(event, "key", None) or pasted_text(event) for event in events]
+    assert received == ["x", text, "y"] * 2
 
 
 @pytest.mark.ci

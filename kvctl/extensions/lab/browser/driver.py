@@ -9,8 +9,10 @@ from textual._xterm_parser import XTermParser
 from textual.app import App
 from textual.constants import ESCAPE_DELAY
 from textual.driver import Driver
-from textual.events import Key, Resize
+from textual.events import Key, Paste, Resize
 from textual.geometry import Size
+
+from kvctl.dashboard.pasting import PASTE_END, PASTE_START
 
 _MODES = "\x1b[?1049;1000;1003;1006;2004"
 """The alternate screen, mouse buttons and motion, SGR mouse reports, and bracketed paste."""
@@ -61,6 +63,9 @@ class PageDriver(Driver):
     def feed(self, data: str) -> None:
         """Handle one key, mouse report or paste. xterm.js never splits an escape sequence."""
         if not (self._accepts_input and data):
+            return
+        if data.startswith(PASTE_START):  # The parser would take an ESC in the text for a key.
+            self.process_message(Paste(data.removeprefix(PASTE_START).removesuffix(PASTE_END)))
             return
         for event in [Key("escape", data)] if data == _ESCAPE else self._parser.feed(data):
             self.process_message(event)
