@@ -207,9 +207,12 @@ def test_a_key_acts_in_the_dashboard_or_in_the_browser(browse: Browse, cluster: 
 
 
 def test_the_page_reports_a_reloaded_action_and_a_stopped_server(
-    browse: Browse, cluster: Cluster
+    browse: Browse, tmp_path: Path
 ) -> None:
-    with serve_dashboard(cluster, "--writable", "-q") as server:
+    with (
+        Cluster(nodes=3, name="stage", home=tmp_path) as cluster,
+        serve_dashboard(cluster, "--writable", "-q") as server,
+    ):
 
         async def scenario(browser: Browser) -> None:
             await browser.open(server.url)
@@ -223,8 +226,10 @@ def test_the_page_reports_a_reloaded_action_and_a_stopped_server(
             command = f"kvctl -c {cluster.name} dashboard --web --writable --port {server.port}"
             await browser.until_true(f"document.body.innerText.includes({command!r})")
 
-        browse(scenario)
-    cluster.wait("ready")
+        try:
+            browse(scenario)
+        finally:
+            cluster.down(purge=True)  # A named cluster outlives its block.
 
 
 Page = Callable[[web.Request], Coroutine[Any, Any, web.Response]]

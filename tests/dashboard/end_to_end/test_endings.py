@@ -12,6 +12,7 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.engine.reports import UP
+from kvctl.paths import cluster_directory
 from tests.dashboard.end_to_end.browser import Browse, Browser
 from tests.dashboard.end_to_end.terminal import Terminal
 from tests.dashboard.end_to_end.test_dashboard_browser import (
@@ -41,6 +42,9 @@ def cluster(three_nodes: Cluster) -> Iterator[Cluster]:
     with three_nodes.client() as client:
         for key in traffic_keys(three_nodes):
             client.delete(key, context=client.get(key).context)
+    # The next test must not take a saved outcome for that of its own restart.
+    for saved in cluster_directory(three_nodes.name, three_nodes.home).dashboard_warnings.glob("*"):
+        saved.unlink()
 
 
 def running_processes(cluster: Cluster) -> set[int | None]:
