@@ -162,7 +162,9 @@ class Meter:
             if is_stale:
                 self._totals.stale += 1
 
-    def count_failure(self, pending: TimedRequest, problem: StoreError | str) -> None:
+    def count_failure(
+        self, pending: TimedRequest, problem: StoreError | str, *, is_write: bool
+    ) -> None:
         """Count a request that failed with an error, or whose wrong response is described."""
         self.count_error(problem)
         with self._lock:
@@ -171,6 +173,7 @@ class Meter:
                 self.answered += 1
             if pending.finished_at >= self.from_s:
                 _add_error(self._totals, problem)
+                self._totals.failed_writes += is_write
 
     def count_error(self, problem: StoreError | str) -> None:
         """Count an error in the summary, but not in any interval."""

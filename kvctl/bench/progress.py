@@ -46,6 +46,8 @@ class Snapshot(msgspec.Struct):
     rejected: int = 0
     indeterminate: int = 0
     wrong: int = 0
+    failed_writes: int = 0
+    """How many of the rejected, indeterminate and wrong requests were writes."""
     histogram: dict[int, int] = {}
     """The buckets of a `LatencyHistogram`."""
     stale: int = 0
@@ -97,6 +99,7 @@ def merge_snapshots(snapshots: Sequence[Snapshot]) -> Snapshot:
         rejected=sum(part.rejected for part in snapshots),
         indeterminate=sum(part.indeterminate for part in snapshots),
         wrong=sum(part.wrong for part in snapshots),
+        failed_writes=sum(part.failed_writes for part in snapshots),
         histogram=LatencyHistogram.merged(part.histogram for part in snapshots),
         stale=sum(part.stale for part in snapshots),
         waiting_ages=LatencyHistogram.merged(part.waiting_ages for part in snapshots),

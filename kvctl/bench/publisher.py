@@ -24,6 +24,7 @@ from kvctl.processes.client_load import (
     SILENCE_MS,
     ClientLoad,
     LoadSource,
+    Outcomes,
     append_row,
 )
 
@@ -103,6 +104,8 @@ class LoadPublisher:
                 rejected=self._published.rejected,
                 indeterminate=self._published.indeterminate,
                 wrong=self._published.wrong,
+                failed_writes=self._published.failed_writes,
+                stale=self._published.stale,
             )
 
     def _append_workload(self, now_ms: int, current: Snapshot) -> None:
@@ -111,6 +114,7 @@ class LoadPublisher:
         Both names are stored: the first in the JSON of `kvctl bench`, the second in recordings.
         """
         interval = current.since(self._published)
+        failed_writes = current.failed_writes - self._published.failed_writes
         measured_ms = round(1000 * interval.seconds)
         if not self._published.elapsed_s:
             self._append(now_ms - measured_ms)  # the end of the preload and the warm-up
@@ -126,6 +130,9 @@ class LoadPublisher:
             wrong=interval.wrong,
             p99_ms=interval.p99_ms,
             oldest_waiting_ms=interval.oldest_waiting_ms,
+            reads=Outcomes(interval.reads, interval.errors - failed_writes),
+            writes=Outcomes(interval.writes, failed_writes),
+            stale=interval.stale,
         )
 
     def _append(self, at_ms: int, **fields: Any) -> None:

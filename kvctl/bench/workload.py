@@ -452,7 +452,7 @@ class WorkloadClient:
         owned, reply = self._by_key[pending.key], pending.reply
         owned.busy = False
         if pending.error is not None:
-            self.meter.count_failure(pending, pending.error)
+            self.meter.count_failure(pending, pending.error, is_write=True)
             return
         assert isinstance(reply, PutDone)
         owned.may_lag |= self._freshness.was_weakened(reply, owned.acknowledgment)
@@ -466,6 +466,7 @@ class WorkloadClient:
                 pending,
                 f"wrong total: {owned.text} returned {total} after {owned.acked} of {owned.sent} "
                 "increments were acknowledged",
+                is_write=True,
             )
 
     def _on_put(self, pending: TimedRequest) -> None:
@@ -478,7 +479,7 @@ class WorkloadClient:
         if pending.error is None:
             self.meter.count_success(pending, is_write=True)
         else:
-            self.meter.count_failure(pending, pending.error)
+            self.meter.count_failure(pending, pending.error, is_write=True)
 
     def _on_get(self, pending: TimedRequest) -> None:
         owned = self._by_key[pending.key]
@@ -486,11 +487,11 @@ class WorkloadClient:
         reply = pending.reply
         if not isinstance(reply, GetDone):
             assert pending.error is not None
-            self.meter.count_failure(pending, pending.error)
+            self.meter.count_failure(pending, pending.error, is_write=False)
             return
         problem = self._verify_content(owned, reply, pending)
         if problem := problem or self._verify_freshness(owned, reply):
-            self.meter.count_failure(pending, problem)
+            self.meter.count_failure(pending, problem, is_write=False)
         else:
             self.meter.count_success(pending, is_write=False, is_stale=owned.newest < owned.acked)
 

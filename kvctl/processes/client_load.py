@@ -1,7 +1,8 @@
 """The client load log, in which kvctl's own load generators report what their clients saw.
 
     {"type": "clients", "at_ms": 1763878461000, "duration_ms": 1000, "run": "3fa2c1d0",
-     "source": "bench", "is_workload": true, "ok": 212, "rejected": 88, "p99_ms": 9.4}
+     "source": "bench", "is_workload": true, "ok": 212, "rejected": 88, "p99_ms": 9.4,
+     "reads": [150, 0], "writes": [62, 88], "stale": 0}
 
 Each generator appends a row per second, from any process, and the dashboard follows the file.
 Writers take no lock, so one that is suspended cannot block the others. Two of them may rotate the
@@ -32,6 +33,16 @@ _Count = Annotated[int, msgspec.Meta(ge=0, lt=2**42)]
 _Milliseconds = Annotated[float, msgspec.Meta(ge=0, lt=2**42)]
 
 
+class Outcomes(msgspec.Struct, frozen=True, array_like=True):
+    """The number of reads, or of writes, that succeeded and that failed."""
+
+    ok: _Count
+    failed: _Count
+
+    def __add__(self, other: Outcomes) -> Outcomes:
+        return Outcomes(self.ok + other.ok, self.failed + other.failed)
+
+
 class ClientLoad(msgspec.Struct, frozen=True, tag="clients", omit_defaults=True):
     """The requests that one run of a generator completed in the interval that ends at `at_ms`.
 
@@ -51,6 +62,11 @@ class ClientLoad(msgspec.Struct, frozen=True, tag="clients", omit_defaults=True)
     wrong: _Count = 0
     p99_ms: _Milliseconds | None = None
     oldest_waiting_ms: _Milliseconds | None = None
+    reads: Outcomes | None = None
+    """None if the row does not record it, and likewise for the next two fields."""
+    writes: Outcomes | None = None
+    stale: _Count | None = None
+    """The number of successful responses that were stale, which the quorums permitted."""
 
 
 def append_row(path: Path, row: ClientLoad) -> None:

@@ -33,7 +33,7 @@ def rows_of(outcomes: dict[float, float | StoreError | str]) -> list[BenchInterv
             if isinstance(outcome := outcomes.pop(now_s), float):
                 meter.count_success(Mock(started_at=now_s - outcome, finished_at=now_s), True)
             else:
-                meter.count_failure(Mock(finished_at=now_s), outcome)
+                meter.count_failure(Mock(finished_at=now_s), outcome, is_write=True)
         if not outcomes:
             meter.finish()
         now_s = wakes_s
@@ -103,7 +103,7 @@ def test_a_row_without_latencies_reports_the_request_that_has_not_failed_yet() -
     meter = Meter(iter((0.0, 10.0)).__next__)
     meter.start(warm_up_s=0, seconds=60)
     meter.sent = {b"failed": 1, b"waiting": 8}
-    meter.count_failure(Mock(key=b"failed", finished_at=9), OverloadedError("full"))
+    meter.count_failure(Mock(key=b"failed", finished_at=9), OverloadedError("full"), is_write=True)
     row = format_interval(meter.snapshot().since(Snapshot()))
     assert row.endswith("1 request still waiting, the oldest for 2s")
 
@@ -116,11 +116,15 @@ def test_the_measurement_has_the_request_that_is_due_at_its_start_but_no_earlier
     meter.start(warm_up_s=1, seconds=60)
     meter.schedule = Schedule(1, meter.from_s, lambda: meter.until_s, phase=0)
     meter.scheduled = {b"warm-up": 0.0, b"first": 1.0}
-    meter.count_failure(Mock(key=b"warm-up", finished_at=0.5), OverloadedError("full"))
+    meter.count_failure(
+        Mock(key=b"warm-up", finished_at=0.5), OverloadedError("full"), is_write=True
+    )
     if outcome == "success":
         meter.count_success(Mock(key=b"first", finished_at=1.0), is_write=False)
     elif outcome == "failure":
-        meter.count_failure(Mock(key=b"first", finished_at=1.0), OverloadedError("full"))
+        meter.count_failure(
+            Mock(key=b"first", finished_at=1.0), OverloadedError("full"), is_write=True
+        )
     row = meter.snapshot().since(Snapshot())
     expected = {"waiting": (3, 0, 0), "success": (2, 1, 0), "failure": (2, 0, 1)}
     assert (row.waiting, row.ops, row.errors) == expected[outcome]

@@ -84,6 +84,14 @@ def test_a_row_has_each_figure_of_its_interval_under_the_name_in_recordings(run:
     assert {name: row[name] for name in expected} == pytest.approx(expected, rel=0.05)
 
 
+def test_a_row_tells_reads_from_writes(run: Run) -> None:
+    with run.publisher.following(lambda: run.totals):
+        run.tick(1, elapsed_s=1, reads=1, writes=1, rejected=2, failed_writes=1, stale=1)
+        run.tick(2, elapsed_s=2, reads=9, writes=3, rejected=9, failed_writes=7, stale=4)
+    row = json.loads(run.path.read_text().splitlines()[-1])
+    assert (row["reads"], row["writes"], row["stale"]) == ([8, 1], [2, 6], 3)
+
+
 def test_a_suspension_leaves_a_gap_and_loses_no_failure(run: Run) -> None:
     with run.publisher.following(lambda: run.totals):
         run.tick(1, elapsed_s=1, writes=100)
