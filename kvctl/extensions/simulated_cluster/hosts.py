@@ -177,6 +177,7 @@ class SimulatedHosts:
             self.time.time_s + host.monotonic_ahead_s,
             self.wall_ms + host.wall_ahead_ms,
             self.slept_ms / 1000,
+            host.wall_ahead_ms,
         )
 
     def suspend_machine(self, duration_ms: int) -> None:
@@ -466,7 +467,7 @@ class SimulatedHosts:
             host.storage.commit()
         if node.meter.has_work:
             # A pending report waits for the next turn, because a wakeup would change every seed.
-            node.meter.end_turn(now.monotonic_s, now.wall_ms)
+            node.meter.end_turn(now.monotonic_s, now.host_ms)
         if crash_point is CrashMoment.AMID_SENDING:
             destinations = self.rng.randrange(
                 1 + len(node.outbox.to_peers) + len(node.outbox.to_clients)

@@ -75,7 +75,8 @@ class ClusterClock:
             self._on_step(round(stepped_ms), now)
         self._difference_ms, self.wall_ms = difference_ms, now.wall_ms
         if self.correction_ms:
-            return Instant(now.monotonic_s, now.wall_ms + self.correction_ms, now.slept_s)
+            wall_ms = now.wall_ms + self.correction_ms
+            return Instant(now.monotonic_s, wall_ms, now.slept_s, wall_ms - now.host_ms)
         return now
 
     def _on_step(self, back_ms: int, now: Instant) -> None:

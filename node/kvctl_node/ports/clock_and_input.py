@@ -20,6 +20,13 @@ class Instant(msgspec.Struct, frozen=True, gc=False):
     """Milliseconds since the Unix epoch, used for timestamps and cross-process deadlines."""
     slept_s: float = 0.0
     """The total time for which the host has slept, which `monotonic_s` does not count."""
+    ahead_ms: int = 0
+    """How far an injected skew and the cluster clock's correction have moved `wall_ms`."""
+
+    @property
+    def host_ms(self) -> int:
+        """The host's own Unix time in milliseconds. It dates events, and never affects the data."""
+        return self.wall_ms - self.ahead_ms
 
     @property
     def since_boot_s(self) -> float:

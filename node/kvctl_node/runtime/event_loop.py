@@ -144,7 +144,7 @@ class EventLoop:
             outbox.clear()
             raise
         if core.meter.has_work:
-            core.meter.end_turn(self._clock.monotonic_s(), now.wall_ms)
+            core.meter.end_turn(self._clock.monotonic_s(), now.host_ms)
         if outbox.skipped_writes:
             outbox.report_skipped_writes(self._turn_started.monotonic_s)
         if outbox.events:

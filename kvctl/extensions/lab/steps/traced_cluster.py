@@ -212,7 +212,7 @@ class TracedCluster(SimulatedCluster):
         self._event_counts[name, generation] += 1
         node_event = replace(
             event,
-            at_ms=self.host_time(self.hosts[name]).wall_ms,
+            at_ms=self.wall_ms,
             node=name,
             generation=generation,
             seq=self._event_counts[name, generation],

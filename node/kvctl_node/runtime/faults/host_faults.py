@@ -44,7 +44,8 @@ class SystemClock:
         """Read the clocks. HOT PATH."""
         monotonic_s = time.monotonic()
         slept_s = time.clock_gettime(_SINCE_BOOT_CLOCK) - monotonic_s
-        return Instant(monotonic_s, time.time_ns() // 1_000_000 + self.ahead_ms, slept_s)
+        wall_ms = time.time_ns() // 1_000_000 + self.ahead_ms
+        return Instant(monotonic_s, wall_ms, slept_s, self.ahead_ms)
 
     def monotonic_s(self) -> float:
         """Read the monotonic clock. HOT PATH."""

@@ -4,6 +4,9 @@
 regardless of its clock, and a gap shows what a slow subscriber missed. `clock` captures the causal
 order of events across nodes (`kvctl_node.protocol.event_clock`).
 
+`at` is the host's time, whatever the node's clock says, so that it is comparable with the times of
+the operator's actions and of the clients' reports.
+
 The core decides which events to emit (`Outbox.record`). A turn's events are written after its
 commit, so they never describe something that did not happen. They are written before its messages
 are sent, so a client that has a response can find the events that led to it.
@@ -51,7 +54,7 @@ class EventLog:
             self._sequence += 1
             line = replace(
                 event,
-                at_ms=now.wall_ms,
+                at_ms=now.host_ms,
                 node=self._node,
                 generation=self._generation,
                 seq=self._sequence,

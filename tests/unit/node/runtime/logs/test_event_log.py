@@ -36,7 +36,7 @@ def test_events_are_written_and_published_and_full_disk_only_drops_lines(
     with monkeypatch.context() as full:
         full.setattr(RotatingFile, "append", fail_append)
         log.write([MapForced(1), MapChainRead(1)], NOW)
-    log.write([ScreeningStarted()], Instant(2.0, NOW.wall_ms + 5))
+    log.write([ScreeningStarted()], Instant(2.0, NOW.wall_ms + 905, ahead_ms=900))
     log.close()
     head = {"node": "n1", "generation": 4}
     written = (tmp_path / EVENT_FILE).read_bytes().splitlines()
