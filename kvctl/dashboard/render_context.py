@@ -107,7 +107,8 @@ class RenderContext:
 
     @cached_property
     def incidents(self) -> list[Incident]:
-        return find_incidents(self.view.events, self.view.client_runs.values(), self.view.at_ms)
+        events, runs = self.view.events, self.view.client_runs.values()
+        return find_incidents(events, runs, members=self.view.nodes, now_ms=self.view.at_ms)
 
     @cached_property
     def load_incidents(self) -> list[Incident]:

@@ -82,6 +82,8 @@ class OperatorResumed(ActionEvent, frozen=True, tag="operator_resumed"):
 
 class OperatorWiped(ActionEvent, frozen=True, tag="operator_wiped"):
     template = "wiped {member}"
+    was_running: bool = False
+    """Whether the wipe began by stopping the node."""
 
 
 class OperatorRemoved(ActionEvent, frozen=True, tag="operator_removed"):

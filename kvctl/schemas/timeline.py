@@ -49,7 +49,8 @@ class CauseDocument(Document):
 
 
 class CostDocument(Document):
-    """What `kvctl bench` and the dashboard's background traffic measured during an incident."""
+    """What `kvctl bench` and the dashboard's background traffic measured during an incident or
+    a phase."""
 
     requests: int
     """The number of requests that succeeded or failed."""
@@ -61,7 +62,31 @@ class CostDocument(Document):
     peak_p99_ms: float | None
     """The highest p99 latency of any second, or null if no request succeeded."""
     unmeasured_ms: int
-    """How much of the incident no client reported on."""
+    """How much of the time no client reported on. The other figures cover only the rest."""
+    no_read_ms: int | None
+    """For how long the clients tried to read and no read succeeded, or null if their log does not
+    say."""
+    no_write_ms: int | None
+    """The same for writes."""
+    stale: int | None
+    """The number of stale reads that the quorums permitted, or null if the log does not say."""
+
+
+class PhaseDocument(Document):
+    """A part of an incident during which the same causes were in force."""
+
+    at: int
+    """Unix time in milliseconds at which the phase began."""
+    until: int
+    """Unix time in milliseconds at which it ended, or its end so far."""
+    causes: tuple[int, ...]
+    """The causes in force, as indexes into the incident's `causes`."""
+    cost: CostDocument | None
+    """The cost to the clients, or null if no client was measured."""
+    marked_down_ms: dict[str, int]
+    """For how long a running peer had each node marked down. Other nodes are omitted."""
+    all_down_ms: int
+    """For how long every node was stopped, dead or paused."""
 
 
 class IncidentDocument(Document):
@@ -74,16 +99,24 @@ class IncidentDocument(Document):
     ongoing: bool
     """True if the incident is not over."""
     causes: tuple[CauseDocument, ...]
-    """The causes, oldest first. Empty if failures began without a new cause."""
+    """The causes, oldest first. Empty if only symptoms are on record. A fault that outlasts
+    `kvctl down` is a cause of the next incident too."""
     detected_at: int | None
     """Unix time in milliseconds at which a node first reported a symptom, or null if none did."""
     cost: CostDocument | None
     """The cost to the clients, or null if no client was measured."""
+    marked_down_ms: dict[str, int]
+    """For how long a running peer had each node marked down. Other nodes are omitted."""
+    all_down_ms: int
+    """For how long every node was stopped, dead or paused."""
+    phases: tuple[PhaseDocument, ...]
+    """The phases, oldest first. Their requests and failures add up to those of the incident."""
     failed_attempts: int
     """The number of attempts to which a node returned an error. A retry may have succeeded, so this
     is not a number of failed requests."""
     hints_delivered: int
-    """The number of hints that were delivered during the incident."""
+    """The number of hints that were delivered during the incident, except those that replaced
+    redirected hints."""
     in_force: tuple[str, ...]
     """A description of each thing that the incident has left, such as a fault or siblings."""
     lines: tuple[str, ...]

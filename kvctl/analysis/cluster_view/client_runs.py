@@ -53,6 +53,9 @@ def _extend_run(run: ClientRun, row: ClientLoad) -> ClientRun:
             wrong=row.wrong,
             p99_ms=row.p99_ms,
             oldest_waiting_ms=round(row.oldest_waiting_ms or 0),
+            reads=row.reads,
+            writes=row.writes,
+            stale=row.stale,
         )
         run = replace(run, samples=(*run.samples, sample))
     elif run.is_in_setup:
@@ -67,9 +70,14 @@ def _within_limit(samples: tuple[LoadSample, ...]) -> tuple[LoadSample, ...]:
     if len(samples) <= LOAD_MAX:
         return samples
     for index, (first, second) in enumerate(pairwise(samples[:_MERGEABLE])):
-        if first.at_ms == second.began_ms and first.is_disrupted == second.is_disrupted:
+        if first.at_ms == second.began_ms and _condition(first) == _condition(second):
             merged = LoadSample.total(Span(first.began_ms, second.at_ms), (first, second))
             if first.is_disrupted:
                 merged = replace(merged, oldest_waiting_ms=second.oldest_waiting_ms)
             return (*samples[:index], merged, *samples[index + 2 :])
     return samples[1:]
+
+
+def _condition(sample: LoadSample) -> tuple[bool, ...]:
+    """Return whether requests were disrupted, and whether any read and any write succeeded."""
+    return sample.is_disrupted, *(bool(item and item.ok) for item in (sample.reads, sample.writes))

@@ -19,7 +19,7 @@ _TOPICS = {
     **dict.fromkeys(OUTAGE_KINDS | RECOVERY_KINDS, "liveness"),
     **dict.fromkeys(PACE_KINDS, "paces"),
     **dict.fromkeys(INTERVENTION_KINDS, "interventions"),
-    **dict.fromkeys(("hint_stored", "hint_delivered", "hint_dropped"), "hints"),
+    **dict.fromkeys(("hint_stored", "hint_delivered", "hint_redirected", "hint_dropped"), "hints"),
     **dict.fromkeys(("sibling_created", "siblings_settled"), "siblings"),
 }
 """The kinds that share a topic, so that no event outlasts the one that reverses it."""

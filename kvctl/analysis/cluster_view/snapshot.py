@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, reduce
 from itertools import combinations, pairwise
-from operator import attrgetter
-from typing import NamedTuple
+from operator import add, attrgetter
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
@@ -36,7 +36,7 @@ from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, responding
 from kvctl.engine.status_warnings import StatusWarning
 from kvctl.health.assessment import Assessment, assess
 from kvctl.health.evidence import NOT_POLLED, Evidence, Layout
-from kvctl.processes.client_load import SILENCE_MS, LoadSource
+from kvctl.processes.client_load import SILENCE_MS, LoadSource, Outcomes
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
@@ -62,6 +62,7 @@ _SILENT_STATES = {
     ProcessStatus.DEAD: DEAD,
     ProcessStatus.STOPPED: STOPPED,
 }
+_Figure = TypeVar("_Figure", int, Outcomes)
 
 
 class Onset(NamedTuple):
@@ -91,6 +92,12 @@ class Rates(msgspec.Struct, frozen=True):
     """Messages received from clients and peers."""
 
 
+def sum_if_known(figures: Sequence[_Figure | None]) -> _Figure | None:
+    """Return the sum of the figures, or None if there are none or any of them is missing."""
+    known = [figure for figure in figures if figure is not None]
+    return reduce(add, known) if known and len(known) == len(figures) else None
+
+
 class LoadSample(msgspec.Struct, frozen=True):
     """The requests that were completed from `began_ms` to `at_ms`."""
 
@@ -104,6 +111,10 @@ class LoadSample(msgspec.Struct, frozen=True):
     p99_ms: float | None = None
     """The measured percentile, which takes the place of the histogram in `counts`."""
     oldest_waiting_ms: int = 0
+    reads: Outcomes | None = None
+    """None if the client did not record it, and likewise for the next two fields."""
+    writes: Outcomes | None = None
+    stale: int | None = None
 
     @classmethod
     def total(cls, span: Span, samples: Sequence[LoadSample]) -> LoadSample:
@@ -113,6 +124,9 @@ class LoadSample(msgspec.Struct, frozen=True):
             RequestCounts.total(sample.counts for sample in samples),
             is_estimate=any(sample.is_estimate and not sample.is_idle for sample in samples),
             wrong=sum(sample.wrong for sample in samples),
+            reads=sum_if_known([sample.reads for sample in samples]),
+            writes=sum_if_known([sample.writes for sample in samples]),
+            stale=sum_if_known([sample.stale for sample in samples]),
         )
 
     @property

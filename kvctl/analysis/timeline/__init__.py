@@ -4,9 +4,13 @@
 * `crash_times`: when the crashes happened, which kvctl notices only later.
 * `failure_periods`: groups reports of failures into periods.
 * `causes`: pairs each intervention with whatever ended it.
-* `transfers`: the rebuilds and the streaming of ranges.
-* `incidents`: divides the history into incidents.
+* `roster`: the members at an earlier time.
+* `suspicions`, `hint_queues` and `transfers`: what keeps a cluster from having recovered.
+* `signs`: the causes, the symptoms and the recovery on one time axis.
+* `incidents` and `phases`: divide the history into incidents, and an incident into phases.
 * `incident_detection`, `incident_cost` and `incident_recovery`: the facts about one incident.
+* `impact`: the cost and the outages of an incident and of its phases.
+* `cause_text`: the names of causes and phases.
 * `incident_summary`: the summary that `kvctl timeline` and the dashboard show.
 * `timeline_rows`: the rows of `kvctl timeline` and of the dashboard's timeline page.
 * `action_rows`: the rows about those interventions.

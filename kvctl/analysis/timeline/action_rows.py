@@ -9,10 +9,16 @@ from collections.abc import Iterator, Sequence
 from kvctl.analysis.diagrams.space_time import TimelineRow
 from kvctl.analysis.event_format import describe_events, format_members, of_type
 from kvctl.analysis.timeline.fault_shapes import partition_groups
-from kvctl.analysis.timeline.interventions import Action, change_label, fault_label
+from kvctl.analysis.timeline.interventions import (
+    FAULT_ENDINGS,
+    Action,
+    change_label,
+    fault_adjective,
+    fault_label,
+)
 from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.operator_events import (
-    OPERATOR_KINDS,
+    ActionEvent,
     ChangeCanceled,
     ChangeEnded,
     ChangeRequested,
@@ -24,16 +30,13 @@ from kvctl.text.node_names import format_names
 from kvctl_node.protocol.events import FaultLifted
 from kvctl_node.protocol.link_fault import LinkFault
 
-_ENDINGS = {"expired": "{} expired", "removal": "{} ended with the removal of its node"}
-"""How a fault ended, by the `by` of its event, unless it was healed."""
-
 
 def action_rows(actions: Sequence[Action]) -> Iterator[TimelineRow]:
     """Yield a row such as `operator killed n2` for each of the actions, which are in time order.
 
     A row omits the reports of a fault that follow an action on a node, such as a restart.
     """
-    on_nodes_ms = [action.at_ms for action in actions if action.events[0].kind in OPERATOR_KINDS]
+    on_nodes_ms = [action.at_ms for action in actions if isinstance(action.events[0], ActionEvent)]
     ends_ms = [*on_nodes_ms, math.inf]
     for action in actions:
         first = action.events[0]
@@ -56,32 +59,40 @@ def describe_action(action: Action) -> str:
         case ChangeEnded():
             text = f"membership change {first.outcome}"
         case FaultLifted():
-            ending = _ENDINGS.get(first.by, "healed {}").format(first.fault)
+            verb = FAULT_ENDINGS.get(first.by)
+            ending = f"{first.fault} {verb}" if verb else f"healed {first.fault}"
             text = f"{ending}: {fault_label(action.fault)}" if action.fault else ending
         case _ if action.fault:
-            text = f"injected {action.fault.id}: {_describe_fault(action.fault)}"
+            text = f"injected {action.fault.id}: {_describe_fault(action, action.fault)}"
         case _:
             return describe_events(action.events)
     return escape_unprintable(text)
 
 
 def _describe_crash(action: Action) -> str:
-    crashes = of_type(NodeCrashed, action.events)
-    reasons = "; ".join(dict.fromkeys(crash.reason for crash in crashes if crash.reason))
-    text = f"{format_members(crashes)} crashed" + (f": {reasons}" if reasons else "")
-    notes = ["last seen at this time"] if action.is_estimate else []
-    if delay_s := (crashes[0].at_ms - action.at_ms) // 1000:
+    text, notes = name_crash(action)
+    if delay_s := (action.events[0].at_ms - action.at_ms) // 1000:
         notes.append(f"kvctl noticed {format_duration(delay_s)} later")
     return f"{text}  ({'; '.join(notes)})" if notes else text
 
 
-def _describe_fault(fault: LinkFault) -> str:
-    effect = unnamed_effect(fault)
-    return f"{name_fault(fault)}  ({effect})" if effect else name_fault(fault)
+def name_crash(action: Action) -> tuple[str, list[str]]:
+    """Return a crash with its reasons, and any notes on its time. The caller must escape them."""
+    crashes = of_type(NodeCrashed, action.events)
+    reasons = "; ".join(dict.fromkeys(crash.reason for crash in crashes if crash.reason))
+    text = f"{format_members(crashes)} crashed" + (f": {reasons}" if reasons else "")
+    return text, ["last seen at this time"] if action.is_estimate else []
 
 
-def name_fault(fault: LinkFault) -> str:
+def _describe_fault(action: Action, fault: LinkFault) -> str:
+    name, effect = name_fault(fault, is_on_all_links=action.is_on_all_links), unnamed_effect(fault)
+    return f"{name}  ({effect})" if effect else name
+
+
+def name_fault(fault: LinkFault, *, is_on_all_links: bool) -> str:
     """Name a fault with its links or its nodes. The caller must escape the result."""
+    if fault.kind == "link" and is_on_all_links:
+        return f"all links {fault_adjective(fault)}"
     if fault.kind == "partition" and (groups := partition_groups(fault)):
         return f"partition {' | '.join(sorted(map(format_names, groups)))}"
     has_links = fault.kind in ("link", "partition")

@@ -2,7 +2,7 @@
 
 A fault is in force until it is lifted, a membership change until it ends, and a node's outage until
 the next thing happens to that node. `kvctl down` ends every outage, and is itself in force until a
-node is started. Faults outlast it.
+node is started. Faults outlast it. A wipe is one momentary cause, including its stop and start.
 """
 
 from __future__ import annotations
@@ -14,8 +14,11 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.analysis.event_format import of_type
-from kvctl.analysis.timeline.interventions import Action, find_actions
+from kvctl.analysis.timeline.failure_periods import ONGOING, Span
+from kvctl.analysis.timeline.interventions import FAULT_ENDINGS, Action, find_actions
+from kvctl.analysis.timeline.roster import Roster
 from kvctl.engine.operator_events import (
+    OPERATOR,
     ActionEvent,
     ChangeCanceled,
     ChangeEnded,
@@ -23,15 +26,13 @@ from kvctl.engine.operator_events import (
     ClusterStopped,
     NodeCrashed,
     OperatorAction,
+    OperatorKilled,
     OperatorPaused,
     OperatorStarted,
     OperatorStopped,
+    OperatorWiped,
 )
 from kvctl_node.protocol.events import FaultLifted, MemberLeft, NodeEvent, NodeStarted, WasStalled
-
-DOWN = "taken down"
-"""The `verb` with which `kvctl down` ends a node's outage."""
-_FAULT_ENDINGS = {"expired": "expired", "removal": "ended by a removal"}
 
 
 class Ending(NamedTuple):
@@ -59,8 +60,18 @@ class Cause:
         return self.action.at_ms
 
     @property
+    def span(self) -> Span:
+        if self.is_in_force():
+            return Span(self.at_ms, ONGOING)
+        return Span(self.at_ms, max((end.at_ms for end in self.endings), default=self.at_ms))
+
+    @property
     def is_shutdown(self) -> bool:
         return isinstance(self.action.events[0], ClusterStopped)
+
+    @property
+    def is_stop(self) -> bool:
+        return isinstance(self.action.events[0], OperatorStopped)
 
     def remaining_nodes(self, at_ms: float = math.inf) -> list[str]:
         """Return the nodes whose outage had not ended by `at_ms`."""
@@ -76,11 +87,31 @@ class Cause:
         return all(ending.at_ms > at_ms for ending in self.endings)
 
 
-def find_causes(events: Sequence[NodeEvent]) -> list[Cause]:
+def without_interrupted_shutdowns(events: Sequence[NodeEvent], roster: Roster) -> list[NodeEvent]:
+    """Omit each `kvctl down` whose stops, which directly follow it, left a node running."""
+    halted: set[str] = set()
+    interrupted: set[int] = set()
+    pending: ClusterStopped | None = None
+    for event in (*(event for event in events if event.node == OPERATOR), None):
+        if pending and not isinstance(event, OperatorStopped):
+            if not halted >= roster.at(pending.at_ms):
+                interrupted.add(id(pending))
+            pending = None
+        match event:
+            case ClusterStopped():
+                pending = event
+            case OperatorStopped() | OperatorKilled() | NodeCrashed():
+                halted.add(event.member)
+            case OperatorStarted():
+                halted.discard(event.member)
+    return [event for event in events if id(event) not in interrupted]
+
+
+def find_causes(events: Sequence[NodeEvent], roster: Roster) -> list[Cause]:
     """Return the causes in time order, including each `kvctl down`."""
     shutdowns = [Action(event.at_ms, [event]) for event in of_type(ClusterStopped, events)]
     pairing = _Pairing([event for event in events if isinstance(event, NodeStarted | WasStalled)])
-    for action in sorted([*shutdowns, *find_actions(events)], key=attrgetter("at_ms")):
+    for action in sorted([*shutdowns, *find_actions(events, roster)], key=attrgetter("at_ms")):
         pairing.add(action)
     pairing.end_unrecorded(math.inf)
     pairing.end_departed(_departures(events))
@@ -118,7 +149,7 @@ class _Pairing:
                 self._on_nodes(action, first)
             case ClusterStopped():
                 self.end_unrecorded(at_ms)
-                self._end_outages(list(self._outages), at_ms, DOWN)
+                self._end_outages(list(self._outages), at_ms, "taken down")
                 self._shutdown = self._shutdown or self._begin(action)
             case ChangeRequested():
                 self._change = self._begin(action)
@@ -126,7 +157,7 @@ class _Pairing:
                 self._change.endings.append(Ending(at_ms, first.outcome))
                 self._change, self._changed_ms = None, at_ms
             case FaultLifted() if first.fault in self._faults:
-                verb = _FAULT_ENDINGS.get(first.by, "healed")
+                verb = FAULT_ENDINGS.get(first.by, "healed")
                 self._faults.pop(first.fault).endings.append(Ending(at_ms, verb))
             case FaultLifted() | ChangeEnded() | ChangeCanceled():
                 self._begin(action, is_lasting=False)
@@ -135,11 +166,11 @@ class _Pairing:
 
     def _on_nodes(self, action: Action, first: ActionEvent | NodeCrashed) -> None:
         names = tuple(
-            dict.fromkeys(event.subject for event in action.events if event.kind == first.kind)
+            dict.fromkeys(event.subject for event in action.events if type(event) is type(first))
         )
         operation = first.action if isinstance(first, ActionEvent) else None
         if operation is OperatorAction.WIPE:
-            self._begin(action, names, is_lasting=False)
+            self._on_wipe(action, names)
         elif operation and operation.is_recovery:
             self._end_outages(names, action.at_ms, operation.past_tense)
             if self._shutdown:
@@ -153,15 +184,24 @@ class _Pairing:
             elif not (self._shutdown and operation is OperatorAction.STOP):
                 self._outages |= dict.fromkeys(names, self._begin(action, names))
 
+    def _on_wipe(self, action: Action, names: tuple[str, ...]) -> None:
+        """Begin a wipe, in place of the stop with which it began and of any kill after that."""
+        stopped = {
+            item.member for item in of_type(OperatorWiped, action.events) if item.was_running
+        }
+        steps = {self._outages.pop(name) for name in stopped & self._outages.keys()}
+        stops = [cause for cause in self.causes if cause.is_stop and set(cause.nodes) == stopped]
+        if steps:
+            steps.update(stops[-1:])
+        self.causes = [cause for cause in self.causes if cause not in steps]
+        began_ms = min((step.at_ms for step in steps), default=action.at_ms)
+        self._begin(action._replace(at_ms=began_ms), names, is_lasting=False)
+
     def _is_retirement(self, cause: Cause) -> bool:
         """Return whether a stop was only the last step in the removal of its nodes."""
-        is_stop = isinstance(cause.action.events[0], OperatorStopped)
-        is_removed = all(
-            ending.verb == OperatorAction.REMOVE.past_tense for ending in cause.endings
-        )
-        return (
-            is_stop and is_removed and not cause.is_in_force() and cause.at_ms >= self._changed_ms
-        )
+        removed = OperatorAction.REMOVE.past_tense
+        is_removed = not cause.is_in_force() and all(end.verb == removed for end in cause.endings)
+        return cause.is_stop and is_removed and cause.at_ms >= self._changed_ms
 
     def _begin(
         self, action: Action, nodes: tuple[str, ...] = (), *, is_lasting: bool = True

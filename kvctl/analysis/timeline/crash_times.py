@@ -1,8 +1,8 @@
 """When the crashes happened. kvctl may notice a crash long afterward.
 
-A peer reports the closed connection at once, and that dates the crash. If no peer did, then none
-outlived the node, as in a power cut. Such crashes are dated at the last sign of life of any node
-that was found dead with them.
+A peer reports the closed connection at once, and that dates the crash. If no peer did, then each
+was dead, cut off or stalled. Such crashes are dated at the last sign of life of any node that was
+found dead with them.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from kvctl.analysis.event_format import EXIT_REASONS, of_type
 from kvctl.engine.operator_events import ActionEvent, NodeCrashed
-from kvctl_node.protocol.events import NodeEvent, PeerUnreachable
+from kvctl_node.protocol.events import NodeEvent, PeerUnreachable, WasStalled
 
 SIMULTANEOUS_MS = 1000
 """Crashes within this time count as one."""
@@ -47,11 +47,13 @@ def _date(crash: NodeCrashed, events: Sequence[NodeEvent]) -> Crash:
     ]
     alive_ms = max([crash.last_seen_ms, *acted_ms]) or crash.at_ms
     since = [event for event in events if alive_ms <= event.at_ms <= crash.at_ms + SIMULTANEOUS_MS]
-    reports_ms = [
-        report.at_ms
+    reports = [
+        report
         for report in of_type(PeerUnreachable, since)
         if report.peer == crash.member and report.reason in EXIT_REASONS
     ]
+    stalls = of_type(WasStalled, since)
+    reports_ms = [report.at_ms for report in reports if not _follows_stall(report, stalls)]
     # The modification time of a file can be a few milliseconds older than its last event.
     own_ms = [
         event.at_ms + 1
@@ -60,6 +62,14 @@ def _date(crash: NodeCrashed, events: Sequence[NodeEvent]) -> Crash:
     ]
     at_ms = min(reports_ms, default=max([alive_ms, *own_ms]))
     return Crash(min(at_ms, crash.at_ms), [crash], is_witnessed=bool(reports_ms))
+
+
+def _follows_stall(report: PeerUnreachable, stalls: Sequence[WasStalled]) -> bool:
+    """Return whether the report is from a node that had just woken up, and so may be late."""
+    return any(
+        stall.node == report.node and abs(stall.at_ms - report.at_ms) <= SIMULTANEOUS_MS
+        for stall in stalls
+    )
 
 
 def _join_simultaneous(crashes: Sequence[Crash]) -> list[Crash]:

@@ -13,11 +13,14 @@ from msgspec.structs import asdict, replace
 
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
-from kvctl_node.protocol.events import NodeEvent, RequestsFailed
+from kvctl_node.protocol.events import NodeEvent, RequestsFailed, types_by_kind
 
-FAILURE_KIND = "requests_failed"
+(FAILURE_KIND,) = types_by_kind([RequestsFailed])
 PERIOD_GAP_MAX_MS = 3000
 """The longest pause between the failures of one period. Requests that time out fail in bursts."""
+
+ONGOING = 2**62
+"""The `ended_ms` of a span that has not ended."""
 
 _Report = TypeVar("_Report")
 
@@ -36,6 +39,11 @@ class Span(NamedTuple):
         """Return the time between the two spans, which is negative if they overlap."""
         return max(other.began_ms - self.ended_ms, self.began_ms - other.ended_ms)
 
+    def within(self, other: Span) -> Span:
+        """Return the part of this span that lies in `other`, whose duration is 0 if none does."""
+        began_ms = max(self.began_ms, other.began_ms)
+        return Span(began_ms, max(began_ms, min(self.ended_ms, other.ended_ms)))
+
     @property
     def length(self) -> str:
         """The duration as text, in whole seconds and at least one."""
@@ -48,6 +56,15 @@ class Span(NamedTuple):
     def adjoins(self, other: Span) -> bool:
         """Return whether both belong to the same period."""
         return self.gap_ms(other) <= PERIOD_GAP_MAX_MS
+
+
+def covered_ms(spans: Iterable[Span]) -> int:
+    """Return the time that at least one of the spans covers."""
+    total_ms = until_ms = 0
+    for began_ms, ended_ms in sorted(spans):
+        total_ms += max(0, ended_ms - max(began_ms, until_ms))
+        until_ms = max(until_ms, ended_ms)
+    return total_ms
 
 
 def group_periods(

@@ -8,16 +8,18 @@ measured, and the nodes' failed attempts are a separate figure that is never cal
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import reduce
-from operator import add
+from itertools import groupby
+from operator import add, attrgetter
 from statistics import median_low
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import ClientRun, LoadSample
 from kvctl.analysis.event_format import of_type
-from kvctl.analysis.timeline.failure_periods import Span, read_failures
+from kvctl.analysis.timeline.failure_periods import Span, covered_ms, read_failures
 from kvctl.analysis.timeline.incidents import Incident
+from kvctl.processes.client_load import Outcomes
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
@@ -32,9 +34,14 @@ BLIP_LENGTH_MS, BLIP_P99_MS = 3000, 250
 UNMEASURED_MS_MIN = 2000
 """The shortest time without a client's reports that is worth pointing out."""
 
+Samples = Sequence[tuple[ClientRun, LoadSample]]
+_Kind = Callable[[LoadSample], Outcomes | None]
+_READS: _Kind = attrgetter("reads")
+_WRITES: _Kind = attrgetter("writes")
+
 
 class Cost(NamedTuple):
-    """What the clients measured during an incident. A p99 is that of one second's successes."""
+    """What the clients measured during a span. A p99 is that of one second's successes."""
 
     runs: Sequence[ClientRun]
     requests: int
@@ -47,33 +54,80 @@ class Cost(NamedTuple):
     waited_ms: int
     """The longest that a request had been waiting in a second without any success."""
     unmeasured_ms: int
-    """How much of the incident no client has reported on."""
+    """How much of the span no client has reported on."""
+    no_read_ms: int | None
+    """For how long no read succeeded. None if a sample does not say, as for the next two fields."""
+    no_write_ms: int | None
+    stale: int | None
 
 
-def client_cost(incident: Incident) -> Cost | None:
-    """Return the cost, or None if no client reported on any part of the incident."""
-    samples = [sample for _, sample in incident.samples]
-    if not samples:
-        return None
-    runs = list({id(run): run for run, _ in incident.samples}.values())
-    by_run = [list(undisturbed_samples(run)) for run in runs]
-    usual_ms = usual_p99_ms(by_run, incident.span.began_ms)
-    own = set(map(id, samples))
-    timed = [sample for history in by_run for sample in history if id(sample) in own]
-    failed = sum(sample.failed for sample in samples)
-    peak_ms = max((item.p99_ms for item in timed if item.p99_ms is not None), default=None)
-    slow_ms = _covered_ms(item.span for item in timed if is_slow(item.p99_ms, usual_ms))
-    is_blip = slow_ms < BLIP_LENGTH_MS and (peak_ms or 0) < BLIP_P99_MS
-    return Cost(
-        runs,
-        requests=failed + sum(sample.counts.ok for sample in samples),
-        failed=failed,
-        usual_p99_ms=usual_ms,
-        peak_p99_ms=peak_ms,
-        slow_ms=0 if is_blip else slow_ms,
-        waited_ms=max((item.oldest_waiting_ms for item in timed if item.is_stalled), default=0),
-        unmeasured_ms=sum(_unmeasured_ms(period, samples) for period in incident.periods),
-    )
+class CostMeter:
+    """The calculator of the cost of an incident, or of any part of it."""
+
+    def __init__(self, incident: Incident) -> None:
+        runs = _runs_of(incident.samples)
+        self._histories = [list(undisturbed_samples(run)) for run in runs]
+        self._usual_ms = usual_p99_ms(self._histories, incident.span.began_ms)
+        self._timed = {id(sample) for history in self._histories for sample in history}
+        self._unserved = {
+            kind: {id(sample) for run in runs for sample in _unserved_samples(run, kind)}
+            for kind in (_READS, _WRITES)
+        }
+
+    def cost(self, span: Span, reports: Samples) -> Cost | None:
+        """Return the cost of a span with these samples, or None if it has none."""
+        samples = [sample for _, sample in reports]
+        if not samples:
+            return None
+        usual_ms = self._usual_ms or usual_p99_ms(self._histories, span.began_ms)
+        timed = [sample for sample in samples if id(sample) in self._timed]
+        total = LoadSample.total(span, samples)
+        peak_ms = max((item.p99_ms for item in timed if item.p99_ms is not None), default=None)
+        slow_ms = covered_ms(item.span for item in timed if is_slow(item.p99_ms, usual_ms))
+        is_blip = slow_ms < BLIP_LENGTH_MS and (peak_ms or 0) < BLIP_P99_MS
+        return Cost(
+            _runs_of(reports),
+            requests=total.failed + total.counts.ok,
+            failed=total.failed,
+            usual_p99_ms=usual_ms,
+            peak_p99_ms=peak_ms,
+            slow_ms=0 if is_blip else min(slow_ms, span.duration_ms),
+            waited_ms=max((item.oldest_waiting_ms for item in timed if item.is_stalled), default=0),
+            unmeasured_ms=span.duration_ms - covered_ms(item.span.within(span) for item in samples),
+            no_read_ms=self._unserved_ms(samples, _READS),
+            no_write_ms=self._unserved_ms(samples, _WRITES),
+            stale=total.stale,
+        )
+
+    def _unserved_ms(self, samples: Sequence[LoadSample], kind: _Kind) -> int | None:
+        """Return for how long a client tried this kind of request, and no client succeeded."""
+        if any(kind(sample) is None for sample in samples):
+            return None
+        served = [sample.span for sample in samples if _has_success(kind(sample))]
+        unserved = [sample.span for sample in samples if id(sample) in self._unserved[kind]]
+        return covered_ms([*served, *unserved]) - covered_ms(served)
+
+
+def _runs_of(reports: Samples) -> list[ClientRun]:
+    return list({id(run): run for run, _ in reports}.values())
+
+
+def _has_success(outcomes: Outcomes | None) -> bool:
+    return outcomes is not None and outcomes.ok > 0
+
+
+def _unserved_samples(run: ClientRun, kind: _Kind) -> Iterator[LoadSample]:
+    """Yield the streaks of samples in which requests of this kind were tried but none succeeded.
+
+    Requests that time out fail in bursts, so not every second of an outage has a failure.
+    """
+    is_used = any(kind(sample) not in (None, Outcomes(0, 0)) for sample in run.samples)
+    for has_success, group in groupby(run.samples, lambda sample: _has_success(kind(sample))):
+        streak = list(group)
+        has_failure = any(outcomes and outcomes.failed for outcomes in map(kind, streak))
+        has_stall = is_used and any(sample.is_stalled for sample in streak)
+        if not has_success and (has_failure or has_stall):
+            yield from streak
 
 
 def is_slow(p99_ms: float | None, usual_ms: float | None) -> bool:
@@ -99,23 +153,6 @@ def undisturbed_samples(run: ClientRun) -> Iterator[LoadSample]:
             resumed_ms = sample.began_ms
         if sample.began_ms - max(sample.p99_ms or 0, sample.oldest_waiting_ms) >= resumed_ms:
             yield sample
-
-
-def _covered_ms(spans: Iterable[Span]) -> int:
-    """Return the time that at least one of the spans covers."""
-    total_ms = until_ms = 0
-    for began_ms, ended_ms in sorted(spans):
-        total_ms += max(0, ended_ms - max(began_ms, until_ms))
-        until_ms = max(until_ms, ended_ms)
-    return total_ms
-
-
-def _unmeasured_ms(period: Span, samples: Iterable[LoadSample]) -> int:
-    within = (
-        Span(max(item.began_ms, period.began_ms), min(item.at_ms, period.ended_ms))
-        for item in samples
-    )
-    return period.duration_ms - _covered_ms(span for span in within if span.duration_ms > 0)
 
 
 def name_clients(runs: Iterable[ClientRun]) -> str:

@@ -6,28 +6,33 @@ that the cause brought it about.
 
 from __future__ import annotations
 
-import math
+from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.analysis.diagrams.space_time import TimelineEntry, TimelineRow
-from kvctl.analysis.event_format import OUTAGE_KINDS, describe_events, of_type
+from kvctl.analysis.event_format import describe_events, of_type
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names, sort_names
 from kvctl_node.protocol.events import (
     ClockCorrected,
     MemberAlive,
+    MemberDown,
     MemberNewDisk,
+    MemberSuspected,
     NodeEvent,
     NodeStarted,
     RequestsFailed,
+    WasStalled,
 )
 
 WAVE_MS = 3000
 """How long after the first report of a symptom others still count as part of that finding."""
 CLAUSES_MAX = 2
-_SUSPICIONS = OUTAGE_KINDS - {"peer_unreachable"}
 
 
 class Finding(NamedTuple):
@@ -40,23 +45,33 @@ class Finding(NamedTuple):
 
 def find_detections(incident: Incident, rows: Sequence[TimelineEntry]) -> list[Finding]:
     """Return the findings in time order. The verdicts on lateness are taken from `rows`."""
-    starts_ms = sorted({incident.span.began_ms, *(cause.at_ms for cause in incident.causes)})
+    onsets_ms = (max(cause.at_ms, incident.span.began_ms) for cause in incident.causes)
+    starts_ms = sorted({incident.span.began_ms, *onsets_ms})
     own = set(map(id, incident.events))
-    verdicts = [
-        row
-        for row in rows
-        if isinstance(row, TimelineRow) and row.finding and id(row.anchor) in own
-    ]
-    findings: dict[str, Finding] = {}
+    events: defaultdict[int, list[NodeEvent]] = defaultdict(list)
+    for event in incident.events:
+        events[bisect_right(starts_ms, event.at_ms)].append(event)
+    late: dict[int, Finding] = {}
+    for row in rows:
+        if isinstance(row, TimelineRow) and row.finding and id(row.anchor) in own:
+            late.setdefault(bisect_right(starts_ms, row.at_ms), Finding(row.at_ms, row.finding))
+    findings = [*late.values(), *(() if incident.causes else _stalls(incident))]
     suspected: set[tuple[str, str]] = set()
-    for began_ms, ended_ms in zip(starts_ms, [*starts_ms[1:], math.inf], strict=True):
-        events = [event for event in incident.events if began_ms <= event.at_ms < ended_ms]
-        late = [
-            Finding(row.at_ms, row.finding) for row in verdicts if began_ms <= row.at_ms < ended_ms
-        ]
-        for finding in (*_suspicions(events, suspected), *late[:1], *_host_symptoms(events)):
-            findings.setdefault(finding.text, finding)
-    return sorted(findings.values())
+    lasting: dict[str, Finding] = {}
+    for _, group in sorted(events.items()):
+        findings += _suspicions(group, suspected)
+        for finding in _host_symptoms(group):
+            lasting.setdefault(finding.text, finding)
+    return sorted((*findings, *lasting.values()))
+
+
+def _stalls(incident: Incident) -> Iterator[Finding]:
+    """Yield the longest stall that a suspected node reported, which explains a hang."""
+    suspects = {suspicion.subject for suspicion in incident.suspicions}
+    stalls = [event for event in of_type(WasStalled, incident.events) if event.node in suspects]
+    if stall := max(stalls, key=attrgetter("stalled_ms"), default=None):
+        text = f"{stall.node} reports that it was stalled for {Span(0, stall.stalled_ms).length}"
+        yield Finding(stall.at_ms, escape_unprintable(text))
 
 
 def _suspicions(events: Sequence[NodeEvent], held: set[tuple[str, str]]) -> Iterator[Finding]:
@@ -68,7 +83,7 @@ def _suspicions(events: Sequence[NodeEvent], held: set[tuple[str, str]]) -> Iter
             held.discard(pair)
         elif isinstance(event, NodeStarted):
             held -= {(observer, subject) for observer, subject in held if observer == event.node}
-        elif event.kind in _SUSPICIONS and pair not in held:
+        elif isinstance(event, MemberSuspected | MemberDown) and pair not in held:
             held.add(pair)
             new.append(event)
     if new:

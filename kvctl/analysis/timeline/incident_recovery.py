@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
 
+from kvctl.analysis.cluster_view.snapshot import sum_if_known
 from kvctl.analysis.event_format import of_type
+from kvctl.analysis.timeline.hint_queues import HintQueues
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.transfers import Transfer, find_transfers
-from kvctl.engine.operator_events import OperatorRemoved, OperatorWiped
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.membership.rebuild_reason import RebuildReason
@@ -15,8 +17,7 @@ from kvctl_node.protocol.events import (
     GainStarted,
     HintDelivered,
     HintDropped,
-    HintEvent,
-    HintStored,
+    HintRedirected,
     KeysRepaired,
     NodeEvent,
     RebuildStarted,
@@ -33,51 +34,39 @@ _TRANSFER_VERBS = (
 class Leftovers:
     """The siblings and the hint queues that exist now, each with the event that began it."""
 
-    def __init__(self, events: Iterable[NodeEvent]) -> None:
+    def __init__(self, events: Sequence[NodeEvent]) -> None:
+        self._backlogs = HintQueues(events).backlogs.values()
         self._siblings: dict[str, NodeEvent] = {}
-        self._queues: dict[tuple[str, str], tuple[NodeEvent, int]] = {}
-        """The first event and the length of each queue, by holder and target."""
         for event in events:
-            match event:
-                case SiblingCreated():
-                    self._siblings.setdefault(event.key, event)
-                case SiblingsSettled():
-                    self._siblings.pop(event.key, None)
-                case HintEvent():
-                    self._on_hints(event)
-                case OperatorWiped() | OperatorRemoved():
-                    self._forget_queues(event)
-
-    def _on_hints(self, event: HintEvent) -> None:
-        first, length = self._queues.pop((event.node, event.target), (event, 0))
-        if isinstance(event, HintStored | HintDelivered):
-            length = event.queued
-        else:
-            length -= event.count
-        if length > 0:
-            self._queues[event.node, event.target] = first, length
-
-    def _forget_queues(self, event: OperatorWiped | OperatorRemoved) -> None:
-        is_gone = isinstance(event, OperatorRemoved)
-        for holder, target in list(self._queues):
-            if holder == event.member or (is_gone and target == event.member):
-                del self._queues[holder, target]
+            if isinstance(event, SiblingCreated):
+                self._siblings.setdefault(event.key, event)
+            elif isinstance(event, SiblingsSettled):
+                self._siblings.pop(event.key, None)
 
     def of(self, incident: Incident) -> tuple[int, int]:
         """Return the keys with siblings and the pending hints that began during the incident."""
         own = set(map(id, incident.events))
         siblings = sum(id(first) in own for first in self._siblings.values())
-        return siblings, sum(length for first, length in self._queues.values() if id(first) in own)
+        return siblings, sum(length for first, length in self._backlogs if id(first) in own)
 
 
 def hints_delivered(incident: Incident) -> int:
-    return sum(event.count for event in of_type(HintDelivered, incident.events))
+    """Return the hints that reached their targets, except those that replaced redirected ones."""
+    counts = Counter[tuple[str, str]]()
+    for delivery in of_type(HintDelivered, incident.events):
+        counts[delivery.node, delivery.target] += delivery.count
+    for redirection in of_type(HintRedirected, incident.events):
+        for target, count in redirection.replacements.items():
+            counts[redirection.node, target] -= count
+    return (+counts).total()
 
 
 def describe_repairs(incident: Incident) -> Iterator[str]:
     """Yield a clause for each kind of repair. The caller must escape the result."""
     if delivered := hints_delivered(incident):
         yield f"{pluralize(delivered, 'hint')} delivered"
+    if redirected := sum(event.count for event in of_type(HintRedirected, incident.events)):
+        yield f"{pluralize(redirected, 'hint')} redirected to other replicas"
     if dropped := sum(event.count for event in of_type(HintDropped, incident.events)):
         yield f"{pluralize(dropped, 'hint')} dropped"
     transfers = _without_first_rebuilds(find_transfers(incident.events))
@@ -88,8 +77,18 @@ def describe_repairs(incident: Incident) -> Iterator[str]:
             yield f"{format_names({start.node for start in finished})} {past} {ranges}"
         if unfinished := {item.start.node for item in own if item.end is None}:
             yield f"{format_names(unfinished)} still {present}"
-    if repaired := sum(event.count for event in of_type(KeysRepaired, incident.events)):
-        yield f"{pluralize(repaired, 'key')} repaired"
+    if repairs := of_type(KeysRepaired, incident.events):
+        yield f"{_count_repaired(repairs)} repaired"
+
+
+def _count_repaired(repairs: Sequence[KeysRepaired]) -> str:
+    """Return a phrase such as `10 keys and 90 tombstones`, unless the log does not tell which."""
+    records = sum(event.count for event in repairs)
+    tombstones = sum_if_known([event.tombstones for event in repairs])
+    if tombstones is None:
+        return pluralize(records, "record")
+    counts = {"key": records - tombstones, "tombstone": tombstones}
+    return " and ".join(pluralize(count, noun) for noun, count in counts.items() if count)
 
 
 def _without_first_rebuilds(transfers: list[Transfer]) -> list[Transfer]:

@@ -3,29 +3,34 @@
     2027-01-04 22:08:56  14s  partition n1,n2 | n3,n4,n5 (f1), healed after 9s
       detected   after 3.3s: n1,n2 and n3,n4,n5 suspect each other
       cost       20 of 700 requests from bench failed; p99 rose from 2ms to 2.0s (high for 3s)
+      outage     n1,n2,n3,n4,n5 were marked down for 6s
       recovery   227 hints delivered
       in force   36 keys have siblings
 
 Each `after` counts from the start of the incident, except that a cause's end counts from the cause.
+If there are several causes, they are listed in time order with the detections and with the phases
+that had a cost. The totals follow.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
-from itertools import groupby
-from operator import itemgetter
+from collections.abc import Iterable, Iterator, Sequence
 from textwrap import TextWrapper
 from typing import NamedTuple
 
 from kvctl.analysis.diagrams.space_time import TimelineEntry, format_local_time
-from kvctl.analysis.event_format import of_type
-from kvctl.analysis.timeline.action_rows import describe_action, name_fault, unnamed_effect
-from kvctl.analysis.timeline.causes import DOWN, Cause, Ending
-from kvctl.analysis.timeline.failure_periods import Span
+from kvctl.analysis.timeline.cause_text import (
+    describe_cause,
+    describe_state,
+    format_delay,
+    name_phase,
+    name_symptom,
+)
+from kvctl.analysis.timeline.failure_periods import ONGOING
+from kvctl.analysis.timeline.impact import Impacts, measure_impacts
 from kvctl.analysis.timeline.incident_cost import (
-    Cost,
-    client_cost,
+    UNMEASURED_MS_MIN,
     describe_attempts,
     describe_cost,
     format_latency,
@@ -33,24 +38,27 @@ from kvctl.analysis.timeline.incident_cost import (
 from kvctl.analysis.timeline.incident_detection import Finding, find_detections
 from kvctl.analysis.timeline.incident_recovery import Leftovers, describe_repairs
 from kvctl.analysis.timeline.incidents import Incident
-from kvctl.analysis.timeline.interventions import change_label
-from kvctl.engine.operator_events import ActionEvent, ChangeRequested, NodeCrashed
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 
 LABEL_WIDTH = 11
 WIDTH_MIN = 40
 _INDENT = 2 + LABEL_WIDTH
-_STATES = {"operator_paused": "paused", "operator_stopped": "stopped"}
-"""The state in which an action leaves a node, unless that is `down`."""
+
+
+class _Step(NamedTuple):
+    """A line about one time in an incident."""
+
+    at_ms: int
+    label: str
+    text: str
 
 
 class Summary(NamedTuple):
     """An incident, and what there is to say about it."""
 
     incident: Incident
-    cost: Cost | None
+    impacts: Impacts
     findings: Sequence[Finding]
     siblings: int
     """The number of keys that got siblings during the incident, and still have them."""
@@ -65,59 +73,79 @@ class Summary(NamedTuple):
         return f"{began}  {length}  {escape_unprintable(self._story()[0][1])}"
 
     def _story(self, *, with_delays: bool = True) -> list[tuple[int, str]]:
-        """Return the time and description of what began the incident, and of each later action."""
-        incident = self.incident
-        story = [
-            (cause.at_ms, describe_cause(cause, with_delays=with_delays))
-            for cause in incident.causes
-        ]
-        story += [
-            (end.at_ms, _describe_ending(cause, end)) for cause, end in incident.foreign_endings
-        ]
-        story.sort(key=itemgetter(0))
-        if not story or story[0][0] > incident.span.began_ms:
-            noun = "failed requests" if self.cost and self.cost.failed else "errors from the nodes"
-            story.insert(0, (incident.span.began_ms, f"{noun}, with no new cause on record"))
+        """Return the time and description of what began the incident, and of each later cause."""
+        began_ms, story = self.incident.span.began_ms, []
+        for cause in self.incident.causes:
+            text = describe_cause(cause, with_delays=with_delays)
+            if cause.at_ms < began_ms:
+                text = f"still in force at `up`: {describe_cause(cause, with_delays=False)}"
+            story.append((max(began_ms, cause.at_ms), text))
+        if not story or story[0][0] > began_ms:
+            story.insert(0, (began_ms, f"{name_symptom(self.incident)}, with no cause on record"))
         return story
 
     def facts(self) -> list[tuple[str, str]]:
         """Return the lines below the heading, each as a label and a text that is safe to print."""
-        incident, began_ms = self.incident, self.incident.span.began_ms
-        earlier = (_describe_state(cause, began_ms - 1) for cause in incident.earlier_causes)
-        later = (f"after {_delay(at_ms - began_ms)}: {text}" for at_ms, text in self._story()[1:])
-        facts = [
-            *(("then", text) for text in later),
-            ("already", "; ".join(earlier)),
-            *(("detected", text) for text in self._detections()),
-            ("cost", describe_cost(self.cost)),
+        steps = sorted((*self._later_causes(), *self._detections(), *self._phases()), key=_position)
+        return _printable([*((label, text) for _, label, text in steps), *self._totals()])
+
+    def _totals(self) -> list[tuple[str, str]]:
+        incident, total = self.incident, self.impacts.total
+        return [
+            ("already", "the cluster is down" * incident.began_while_down),
+            ("cost", "; ".join((describe_cost(total.cost), *total.describe_stale_reads()))),
+            ("outage", "; ".join((*total.describe_outage(), *total.describe_marked_down()))),
             ("attempts", describe_attempts(incident)),
             ("recovery", self._recovery()),
             ("in force", "; ".join(self.in_force())),
         ]
-        return [(label, escape_unprintable(text)) for label, text in facts if text]
 
-    def _detections(self) -> Iterator[str]:
-        for at_ms, text in self.findings:
-            yield f"after {format_latency(max(1, at_ms - self.incident.span.began_ms))}: {text}"
-        causes = [cause for cause in self.incident.causes if cause.is_lasting]
-        if not self.findings and any(cause.nodes or cause.action.fault for cause in causes):
-            answer = "no" if self.incident.is_over else "not yet"
-            yield f"{answer}: no node suspected a peer or found one late"
+    def _later_causes(self) -> Iterator[_Step]:
+        for at_ms, text in self._story()[1:]:
+            delay = format_delay(at_ms - self.incident.span.began_ms)
+            yield _Step(at_ms, "then", f"after {delay}: {text}")
+
+    def _detections(self) -> list[_Step]:
+        incident, began_ms = self.incident, self.incident.span.began_ms
+        steps = [
+            _Step(at_ms, "detected", f"after {format_latency(max(1, at_ms - began_ms))}: {text}")
+            for at_ms, text in self.findings
+        ]
+        if len(steps) > 2 and not incident.is_divided:  # A single fault takes at most eight lines.
+            steps[1:] = [steps[1]._replace(text="; ".join(step.text for step in steps[1:]))]
+        causes = [cause for cause in incident.causes if cause.is_lasting]
+        if not steps and any(cause.nodes or cause.action.fault for cause in causes):
+            answer = "no" if incident.is_over else "not yet"
+            text = f"{answer}: no node suspected a peer or found one late"
+            return [_Step(ONGOING, "detected", text)]
+        return steps
+
+    def _phases(self, *, worst_first: bool = False) -> Iterator[_Step]:
+        """Yield the phases that had a cost, and the gaps in an otherwise known cost."""
+        phases = self.impacts.phases if self.incident.is_divided else ()
+        if worst_first:
+            phases = sorted(phases, key=lambda pair: pair[1].severity, reverse=True)
+        for phase, impact in phases:
+            is_long = phase.span.duration_ms >= UNMEASURED_MS_MIN
+            is_unknown = is_long and impact.cost is None and self.impacts.total.cost is not None
+            if is_unknown or not impact.is_harmless:
+                began = format_local_time(phase.span.began_ms).partition(".")[0]
+                period = f"{began} for {phase.span.length} ({name_phase(self.incident, phase)})"
+                yield _Step(phase.span.began_ms, "phase", f"{period}: {impact.describe()}")
 
     def _recovery(self) -> str:
         repairs = "; ".join(describe_repairs(self.incident))
         if not self.incident.is_over:
             return "the incident is not over" + (f"; so far, {repairs}" if repairs else "")
-        endings = (ending for cause in self.incident.causes for ending in cause.endings)
-        if any(end.at_ms > self.incident.span.ended_ms and end.verb != DOWN for end in endings):
-            return "; ".join(filter(None, (repairs, "continues in a later incident")))
+        if self.incident.was_taken_down:
+            return "`down` ended the incident" + (f"; until then, {repairs}" if repairs else "")
         return repairs or "no hints delivered and no keys repaired during the incident"
 
     def in_force(self) -> Iterator[str]:
         """Yield what is left of the incident now."""
         for cause in self.incident.causes:
             if cause.is_in_force():
-                yield _describe_state(cause)
+                yield describe_state(cause)
         if self.pending_hints:
             yield f"{pluralize(self.pending_hints, 'hint is', 'hints are')} pending"
         if self.siblings:
@@ -132,19 +160,33 @@ class Summary(NamedTuple):
         lines = _lay_out(self.heading, self.facts(), width)
         if len(lines) <= height:
             return lines
-        condensed = list(self._condensed_facts(max(width or math.inf, WIDTH_MIN) - _INDENT))
+        condensed = self._condensed_facts(max(width or math.inf, WIDTH_MIN) - _INDENT)
         lines = _lay_out(self.heading, condensed, width)
         return (
             lines if len(lines) <= height else _lay_out(self.heading, condensed, width, rows_max=1)
         )
 
-    def _condensed_facts(self, width: float) -> Iterator[tuple[str, str]]:
-        """Yield one fact per label. Several later actions lose their times, so that more fit."""
-        for label, group in groupby(self.facts(), itemgetter(0)):
-            texts = [text for _, text in group]
-            if label == "then" and len(texts) > 1:
-                texts = [escape_unprintable(text) for _, text in self._story(with_delays=False)[1:]]
-            yield label, _fill_row(texts, width)
+    def _condensed_facts(self, width: float) -> list[tuple[str, str]]:
+        """Yield one fact per label. Several later causes lose their times, so that more fit."""
+        causes = [step.text for step in self._later_causes()]
+        if len(causes) > 1:
+            causes = [text for _, text in self._story(with_delays=False)[1:]]
+        groups = {
+            "then": causes,
+            "detected": [step.text for step in self._detections()],
+            "phase": [step.text for step in self._phases(worst_first=True)],
+        }
+        rows = [(label, _fill_row(texts, width)) for label, texts in groups.items() if texts]
+        return _printable([*rows, *self._totals()])
+
+
+def _position(step: _Step) -> tuple[int, bool]:
+    """Order by time. A phase follows the causes that began it."""
+    return step.at_ms, step.label != "then"
+
+
+def _printable(facts: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+    return [(label, escape_unprintable(text)) for label, text in facts if text]
 
 
 def _fill_row(texts: Sequence[str], width: float) -> str:
@@ -180,57 +222,4 @@ def _lay_out(
 def summarize(incident: Incident, rows: Sequence[TimelineEntry], leftovers: Leftovers) -> Summary:
     """Return the summary, given the rows and the leftovers of the events that it was found in."""
     findings = find_detections(incident, rows)
-    return Summary(incident, client_cost(incident), findings, *leftovers.of(incident))
-
-
-def describe_cause(cause: Cause, *, with_delays: bool = True) -> str:
-    """Describe a cause and its end, as in `killed n2, started after 9s`."""
-    clauses = [_name_cause(cause)]
-    for at_ms, verb, nodes in cause.endings:
-        subject = f"{format_names(nodes)} " if len(nodes) < len(cause.nodes) else ""
-        delay = f" after {_delay(at_ms - cause.at_ms)}" if with_delays else ""
-        clauses.append(f"{subject}{verb}{delay}")
-    return ", ".join(clauses)
-
-
-def _name_cause(cause: Cause) -> str:
-    first, fault = cause.action.events[0], cause.action.fault
-    if isinstance(first, ActionEvent):
-        return f"{first.action.past_tense} {format_names(cause.nodes)}"
-    if isinstance(first, NodeCrashed):
-        return _name_crash(cause)
-    if isinstance(first, ChangeRequested):
-        return f"{change_label(first)} (requested by {first.requested_by})"
-    if fault:
-        effect = unnamed_effect(fault)
-        return f"{name_fault(fault)} ({fault.id}{f': {effect}' if effect else ''})"
-    return describe_action(cause.action)
-
-
-def _name_crash(cause: Cause) -> str:
-    reasons = (crash.reason for crash in of_type(NodeCrashed, cause.action.events))
-    notes = list(dict.fromkeys(filter(None, reasons)))
-    if cause.action.is_estimate:
-        notes.append("last seen at this time")
-    return f"{format_names(cause.nodes)} crashed" + (f" ({'; '.join(notes)})" if notes else "")
-
-
-def _describe_ending(cause: Cause, ending: Ending) -> str:
-    if ending.nodes:
-        return f"{ending.verb} {format_names(ending.nodes)}"
-    return f"{_describe_state(cause)} {ending.verb}"
-
-
-def _describe_state(cause: Cause, at_ms: float = math.inf) -> str:
-    """Name what a cause leaves in force at a time, or by default, now."""
-    first = cause.action.events[0]
-    if cause.is_shutdown:
-        return "the cluster is down"
-    if cause.nodes:
-        names, state = cause.remaining_nodes(at_ms), _STATES.get(first.kind, "down")
-        return f"{format_names(names)} {'is' if len(names) == 1 else 'are'} {state}"
-    return change_label(first) if isinstance(first, ChangeRequested) else _name_cause(cause)
-
-
-def _delay(milliseconds: int) -> str:
-    return format_latency(milliseconds) if milliseconds < 1000 else Span(0, milliseconds).length
+    return Summary(incident, measure_impacts(incident), findings, *leftovers.of(incident))

@@ -7,12 +7,13 @@ an old log, or if the command was interrupted before it could record the fault.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
+from itertools import groupby, permutations
 from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.analysis.event_format import format_members, of_type
 from kvctl.analysis.timeline.crash_times import date_crashes
+from kvctl.analysis.timeline.roster import Roster
 from kvctl.engine.operator_events import (
     OPERATOR,
     OPERATOR_EVENT_KINDS,
@@ -25,10 +26,18 @@ from kvctl.engine.operator_events import (
 )
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
-from kvctl_node.protocol.events import FaultLifted, FaultSet, NodeEvent, QuorumChanged
+from kvctl_node.protocol.events import (
+    FaultLifted,
+    FaultSet,
+    NodeEvent,
+    QuorumChanged,
+    types_by_kind,
+)
 from kvctl_node.protocol.link_fault import CLIENT, REDACTED_KIND, LinkFault, merge_fault_reports
 
-INTERVENTION_KINDS = frozenset((*OPERATOR_EVENT_KINDS, "fault_set", "fault_lifted"))
+INTERVENTION_KINDS = frozenset(OPERATOR_EVENT_KINDS | types_by_kind((FaultSet, FaultLifted)))
+FAULT_ENDINGS = {"expired": "expired", "removal": "ended with the removal of its node"}
+"""How a fault ended, by the `by` of its event, unless it was healed."""
 _HEAL_SPAN_MS = 1000
 """Faults that end within this time of each other share a label."""
 
@@ -43,6 +52,8 @@ class Action(NamedTuple):
     """The fault that started or ended, if the events describe it. A hidden one is redacted."""
     is_estimate: bool = False
     """Whether `at_ms` is only the last sign of life before a crash that no peer reported."""
+    is_on_all_links: bool = False
+    """Whether the fault was on every link between the members."""
 
 
 class Intervention(NamedTuple):
@@ -57,10 +68,12 @@ class Intervention(NamedTuple):
 def interventions(events: Sequence[NodeEvent]) -> list[Intervention]:
     """Return a label for each action and each change of the quorums, in time order."""
     found: list[Intervention] = []
-    for entry in map(_label, find_actions(events)):
-        follows_heal = found and found[-1].label == entry.label == "heal"
-        if not (follows_heal and entry.at_ms - found[-1].at_ms <= _HEAL_SPAN_MS):
-            found.append(entry)
+    follows_heal = False
+    for action in find_actions(events):
+        is_heal = isinstance(action.events[0], FaultLifted)
+        if not (is_heal and follows_heal and action.at_ms - found[-1].at_ms <= _HEAL_SPAN_MS):
+            found.append(_label(action))
+        follows_heal = is_heal
     return sorted((*found, *_quorum_changes(events)), key=attrgetter("at_ms"))
 
 
@@ -77,17 +90,17 @@ def _quorum_changes(events: Iterable[NodeEvent]) -> Iterator[Intervention]:
             previous = label
 
 
-def find_actions(events: Iterable[NodeEvent]) -> list[Action]:
-    """Return the actions in time order."""
+def find_actions(events: Iterable[NodeEvent], roster: Roster | None = None) -> list[Action]:
+    """Return the actions in time order. Without a roster, no fault is known to be on all links."""
     events = list(events)
-    by_command = groupby(of_type(ActionEvent, events), attrgetter("at_ms", "kind"))
+    by_command = groupby(of_type(ActionEvent, events), lambda event: (event.at_ms, type(event)))
     actions = [
         *(
             Action(crash.at_ms, crash.events, is_estimate=not crash.is_witnessed)
             for crash in date_crashes(events)
         ),
         *(Action(at_ms, list(group)) for (at_ms, _), group in by_command),
-        *_fault_actions(events),
+        *(_with_extent(action, roster) if roster else action for action in _fault_actions(events)),
         *(
             Action(event.at_ms, [event])
             for event in events
@@ -128,6 +141,12 @@ def _fault_actions(events: Sequence[NodeEvent]) -> Iterator[Action]:
         group.sort(key=lambda report: not (_is_record(report) and report.by != "file"))
         fault = faults.get(fault_id)
         yield Action(_end_ms(group[0], fault), group, fault)
+
+
+def _with_extent(action: Action, roster: Roster) -> Action:
+    members, fault = roster.at(action.at_ms), action.fault
+    is_on_all = fault and len(members) > 2 and set(fault.links) == set(permutations(members, 2))
+    return action._replace(is_on_all_links=bool(is_on_all))
 
 
 def _is_record(event: FaultSet | FaultLifted) -> bool:
@@ -190,14 +209,23 @@ def fault_label(fault: LinkFault) -> str:
     if fault.kind == REDACTED_KIND:
         return "hidden fault"
     if fault.nodes:
-        adjectives = {"full": fault.disk_full, "slow": fault.disk_delay_ms, "skewed": fault.skew_ms}
         subject = f"{fault.kind} {format_names(fault.nodes)}"
     elif fault.kind == "link":
-        adjectives = {"cut": fault.cuts, "lossy": fault.loss > 0, "slow": fault.delay_ms}
         subject = "client link" if fault.touches(CLIENT) and not fault.node_links else "link"
     else:
         hubs = set(fault.links[0]).intersection(*fault.links)
         is_named = fault.kind == "isolate" and len(hubs) == 1
         return f"isolate {hubs.pop()}" if is_named else fault.kind
-    adjective = next((word for word, applies in adjectives.items() if applies), "faulty")
-    return f"{adjective} {subject}"
+    return f"{fault_adjective(fault)} {subject}"
+
+
+def fault_adjective(fault: LinkFault) -> str:
+    """Return a word for the main effect of a fault, such as `slow`."""
+    adjectives = {
+        "cut": fault.cuts,
+        "lossy": fault.loss > 0,
+        "full": fault.disk_full,
+        "slow": fault.delay_ms or fault.disk_delay_ms,
+        "skewed": fault.skew_ms,
+    }
+    return next((word for word, applies in adjectives.items() if applies), "faulty")

@@ -14,19 +14,43 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.diagrams.space_time import TimelineRow
-from kvctl.analysis.event_format import EXIT_REASONS, PACE_KINDS
-from kvctl.engine.operator_events import OPERATOR_KINDS
+from kvctl.analysis.event_format import EXIT_REASONS
+from kvctl.engine.operator_events import (
+    ActionEvent,
+    NodeCrashed,
+    OperatorRemoved,
+    OperatorResumed,
+    OperatorStarted,
+)
 from kvctl.health.lateness import describe_late_node, describe_lateness, find_lateness
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names, natural_order, summarize_list
 from kvctl_node.membership.pace import Pace
-from kvctl_node.protocol.events import NodeEvent, PeerLate, PeerPrompt, PeerUnreachable, WasStalled
+from kvctl_node.protocol.events import (
+    MemberLeft,
+    NodeEvent,
+    NodeStarted,
+    PeerLate,
+    PeerPrompt,
+    PeerReachable,
+    PeerUnreachable,
+    WasStalled,
+)
 
 QUIET_MS = 2000
 """How long the reports must pause before they are judged. The first of a burst can mislead."""
 FIGURE_RATIO_MAX = 1.25
 """How much a late node's or link's figure can change before it gets a new row."""
-_REPORT_KINDS = PACE_KINDS | {"peer_unreachable", "peer_reachable", "node_started", "was_stalled"}
+_Evidence = (
+    PeerLate
+    | PeerPrompt
+    | PeerUnreachable
+    | PeerReachable
+    | NodeStarted
+    | WasStalled
+    | OperatorRemoved
+)
+"""The events that can change a verdict."""
 Subject = tuple[str, ...]
 """A node, or the two ends of a link."""
 
@@ -56,6 +80,7 @@ class LatenessReplay:
         self._responding = set(members)
         self._halted: set[str] = set()
         """The nodes that have stopped or crashed, whose last responses may still be in flight."""
+        self._removed: set[str] = set()
         self._replica_timeout_ms = replica_timeout_ms
         self._paces: dict[tuple[str, str], _Report] = {}
         """The latest report of each observer about each peer that it finds late."""
@@ -72,26 +97,33 @@ class LatenessReplay:
                 yield from self._judge(burst)
                 burst = []
             self._apply(event)
-            if event.kind in _REPORT_KINDS:
+            if isinstance(event, _Evidence):
                 burst.append(event)
         if burst:
             yield from self._judge(burst)
 
     def _apply(self, event: NodeEvent) -> None:
         node, peer = direction = event.node, event.subject
-        action, member = OPERATOR_KINDS.get(event.kind), event.subject
-        if event.kind in ("member_left", "node_crashed") or (action and not action.is_recovery):
-            self._halted.add(member)
-        elif event.kind == "node_started":  # A restart discards the measurements at both ends.
+        if isinstance(event, OperatorStarted | OperatorResumed):
+            self._halted.discard(peer)
+            self._removed.discard(peer)
+        elif isinstance(event, OperatorRemoved):
+            self._removed.add(peer)
+            self._responding.discard(peer)
+            self._forget(peer)
+        elif peer in self._removed:
+            return  # A node that was paused or cut off has yet to learn of the removal.
+        elif isinstance(event, MemberLeft | NodeCrashed | ActionEvent):
+            self._halted.add(peer)
+        elif isinstance(event, NodeStarted):
             self._responding.add(node)
             self._halted.discard(node)
-            self._commits_ms.pop(node, None)
-            self._paces = {ends: pace for ends, pace in self._paces.items() if node not in ends}
+            self._forget(node)
         elif isinstance(event, PeerUnreachable):
             self._unreachable.add(direction)
             if event.reason in EXIT_REASONS:
                 self._responding.discard(peer)
-        elif event.kind == "peer_reachable":
+        elif isinstance(event, PeerReachable):
             self._unreachable.discard(direction)
             self._responding.add(peer)
         elif isinstance(event, PeerLate | PeerPrompt):
@@ -99,8 +131,11 @@ class LatenessReplay:
         elif isinstance(event, WasStalled) and any(node in ends for ends in self._paces):
             # Only a late link guarantees a later report, which replaces this figure.
             self._commits_ms[node] = event.commit_ms or 0
-        elif action:
-            self._halted.discard(member)
+
+    def _forget(self, name: str) -> None:
+        """Discard the measurements at both ends of a node's links."""
+        self._commits_ms.pop(name, None)
+        self._paces = {ends: pace for ends, pace in self._paces.items() if name not in ends}
 
     def _apply_pace(self, event: PeerLate | PeerPrompt) -> None:
         if isinstance(event, PeerLate):
@@ -143,17 +178,20 @@ class LatenessReplay:
             if old and is_alike and _is_close(old.round_trip_ms, late.round_trip_ms):
                 nodes[name] = old
             else:
-                reports = _reports(burst, [(name,)], "peer_late")
+                reports = _reports(burst, [(name,)], PeerLate)
                 source = "" if late.observers else _reporters(reports, name)
                 evidence = reports or _involving(burst, [(name,)])
                 yield _verdict_row(describe_late_node(name, late), source, evidence, name)
-        if all(_is_close(before.links.get(link, 0), links[link]) for link in links):
-            links = {link: before.links[link] for link in links}
-        else:
+        # The late links share one figure, which is the longest of their round trips.
+        shown_ms, longest_ms = (max(item.links.values(), default=0) for item in (before, now))
+        has_new_link = not links.keys() <= before.links.keys()
+        if links and (has_new_link or not _is_close(shown_ms, longest_ms)):
             (text,) = describe_lateness(now._replace(nodes={}), len(measured))
-            reports = _reports(burst, links, "peer_late")
-            yield _verdict_row(text, _reporters(reports), reports or _involving(burst, links))
-        self._shown = now._replace(nodes=nodes, links=links)
+            reports = _reports(burst, links, PeerLate)
+            row = _verdict_row(text, _reporters(reports), reports or _involving(burst, links))
+            yield row if has_new_link or longest_ms > shown_ms else row._replace(finding="")
+            shown_ms = longest_ms
+        self._shown = now._replace(nodes=nodes, links=dict.fromkeys(links, shown_ms))
 
 
 def _is_close(first_ms: int, second_ms: int) -> bool:
@@ -170,7 +208,7 @@ def _recovery_row(
     text: str, burst: Sequence[NodeEvent], subjects: Sequence[Subject]
 ) -> TimelineRow:
     """Return the row for the end of a verdict, which a node's outage can also bring about."""
-    reports = _reports(burst, subjects, "peer_prompt")
+    reports = _reports(burst, subjects, PeerPrompt)
     node = subjects[0][0] if len(subjects[0]) == 1 else ""
     state = "no longer late" if reports else "no longer reported late"
     return _row(
@@ -179,13 +217,13 @@ def _recovery_row(
 
 
 def _reports(
-    burst: Sequence[NodeEvent], subjects: Collection[Subject], kind: str
+    burst: Sequence[NodeEvent], subjects: Collection[Subject], kind: type[NodeEvent]
 ) -> list[NodeEvent]:
     """Return the events of one kind that measure a link of the nodes, or one of the links."""
     return [
         event
         for event in burst
-        if event.kind == kind
+        if isinstance(event, kind)
         and any({event.node, event.subject}.issuperset(subject) for subject in subjects)
     ]
 

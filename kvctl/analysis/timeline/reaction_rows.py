@@ -29,7 +29,15 @@ from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.event_text import describe_action
-from kvctl_node.protocol.events import HintDelivered, HintEvent, HintStored, NodeEvent
+from kvctl_node.protocol.events import (
+    CopiesBroughtHome,
+    HintDelivered,
+    HintDropped,
+    HintEvent,
+    HintStored,
+    MemberDown,
+    NodeEvent,
+)
 
 _HINT_REPORT_LAG_MS = 1250
 """How long a node can hold a hint before it logs it, so that it seems to have none."""
@@ -75,7 +83,7 @@ def reaction_rows(events: Sequence[NodeEvent], finals: Collection[EventKey]) -> 
 def _flapping_row(member: str, changes: Sequence[Sequence[NodeEvent]]) -> TimelineRow:
     outages = [group for group in changes if group[0].kind in OUTAGE_KINDS]
     text = f"{member} was suspected {len(outages)} more times"
-    if verdicts := sum(any(item.kind == "member_down" for item in group) for group in outages):
+    if verdicts := sum(any(isinstance(item, MemberDown) for item in group) for group in outages):
         text += f", and marked down {pluralize(verdicts, 'time')}"
     text += f"  (reported by {format_names({item.node for group in outages for item in group})})"
     events = [event for group in changes for event in group]
@@ -93,8 +101,8 @@ def _merge_subjects(
         claim: object = None
         if member:
             claim = liveness_state(group), outage_reason(group)
-        elif first.kind in ("hint_stored", "hint_delivered"):
-            claim = first.kind, event_key(group[-1]) in finals
+        elif isinstance(first, HintStored | HintDelivered):
+            claim = type(first), event_key(group[-1]) in finals
         subject = first.subject
         new = _Fold(group, {subject: {event.node for event in group}})
         index = len(folds)
@@ -127,7 +135,7 @@ def _row(group: Sequence[NodeEvent], finals: Collection[EventKey]) -> TimelineRo
     elif isinstance(group[0], HintStored):
         action = describe_action(total_event(group), with_queue=False)
         text = escape_unprintable(f"{nodes} {action}")
-    elif group[0].kind == "copies_brought_home":
+    elif isinstance(group[0], CopiesBroughtHome):
         text = escape_unprintable(f"{nodes} handed off records to their primary replicas")
     else:
         return plain_row(group)
@@ -141,7 +149,7 @@ def final_deliveries(events: Sequence[NodeEvent]) -> set[EventKey]:
     finals: defaultdict[str, list[NodeEvent]] = defaultdict(list)
     for event in events:
         target = event.subject
-        if event.kind == "hint_dropped":
+        if isinstance(event, HintDropped):
             incomplete.add(target)
         elif isinstance(event, HintStored | HintDelivered) and event.queued:
             holders[target].add(event.node)
@@ -149,7 +157,7 @@ def final_deliveries(events: Sequence[NodeEvent]) -> set[EventKey]:
                 finals[target].pop()
         elif isinstance(event, HintStored | HintDelivered):
             holders[target].discard(event.node)
-            if event.kind == "hint_delivered" and not holders[target]:
+            if isinstance(event, HintDelivered) and not holders[target]:
                 if target not in incomplete:
                     finals[target].append(event)
                 incomplete.discard(target)

@@ -25,7 +25,7 @@ from operator import attrgetter
 
 from kvctl.analysis.cluster_view.snapshot import STALL_MS, ClientRun, LoadSample
 from kvctl.analysis.diagrams.space_time import ClientRow, TimelineEntry, TimelineRow
-from kvctl.analysis.event_format import PACE_KINDS, is_routine
+from kvctl.analysis.event_format import is_routine, of_type
 from kvctl.analysis.happened_before import event_key
 from kvctl.analysis.timeline.action_rows import action_rows
 from kvctl.analysis.timeline.failure_periods import (
@@ -38,13 +38,14 @@ from kvctl.analysis.timeline.incident_cost import name_clients
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS, Action, find_actions
 from kvctl.analysis.timeline.lateness_rows import LatenessReplay
 from kvctl.analysis.timeline.reaction_rows import final_deliveries, plain_row, reaction_rows
+from kvctl.analysis.timeline.roster import Roster
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.processes.client_load import ROW_INTERVAL_MS
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.config.sections import TimingConfig
-from kvctl_node.protocol.events import MerkleRound, NodeEvent
+from kvctl_node.protocol.events import MerkleRound, NodeEvent, NodeStarted, PeerLate, PeerPrompt
 
 
 def timeline_rows(
@@ -56,12 +57,12 @@ def timeline_rows(
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms,
 ) -> list[TimelineEntry]:
     """Return the rows for events that are in causal order, and for the failures of `runs`."""
-    actions = find_actions(events)
+    actions = find_actions(events, Roster(members, events))
     times_ms = [action.at_ms for action in actions]
     phases: defaultdict[int, list[NodeEvent]] = defaultdict(list)
     for event in events:
         phases[bisect_right(times_ms, event.at_ms)].append(event)
-    joining = {item.node for item in events if item.kind == "node_started" and item.generation == 1}
+    joining = {item.node for item in of_type(NodeStarted, events) if item.generation == 1}
     everyone = {*members, *(event.node for event in events)} - {OPERATOR}  # Some may have left.
     lateness = LatenessReplay(everyone - joining, replica_timeout_ms)
     finals = final_deliveries(events)
@@ -86,7 +87,7 @@ def timeline_rows(
 
 
 def _is_reaction(event: NodeEvent) -> bool:
-    has_other_row = event.kind in INTERVENTION_KINDS or event.kind in PACE_KINDS
+    has_other_row = event.kind in INTERVENTION_KINDS or isinstance(event, PeerLate | PeerPrompt)
     exchange = (event.trigger, event.state) if isinstance(event, MerkleRound) else None
     is_minor = is_routine(event) or exchange == ("background", "interrupted")
     return not (has_other_row or is_minor or read_failures(event))

@@ -18,10 +18,11 @@ from kvctl.analysis.diagrams.space_time import (
     spans_days,
 )
 from kvctl.analysis.happened_before import sort_causally
+from kvctl.analysis.timeline.cause_text import describe_cause
 from kvctl.analysis.timeline.causes import Cause
-from kvctl.analysis.timeline.incident_cost import failed_attempts
+from kvctl.analysis.timeline.incident_cost import Cost, failed_attempts
 from kvctl.analysis.timeline.incident_recovery import Leftovers, hints_delivered
-from kvctl.analysis.timeline.incident_summary import Summary, describe_cause, summarize
+from kvctl.analysis.timeline.incident_summary import Summary, summarize
 from kvctl.analysis.timeline.incidents import find_incidents
 from kvctl.analysis.timeline.timeline_rows import timeline_rows
 from kvctl.cli.context import Invocation
@@ -38,6 +39,7 @@ from kvctl.schemas.timeline import (
     CauseDocument,
     CostDocument,
     IncidentDocument,
+    PhaseDocument,
     TimelineDocument,
     TimelineRowDocument,
 )
@@ -63,11 +65,11 @@ def timeline(
 ) -> None:
     """Summarize incidents: their cause, detection, cost and recovery.
 
-    An incident begins with a fault, a crash, an action on a node, a membership change or failed
-    requests, and ends after ten quiet seconds. Its cost is what `kvctl bench` and the dashboard's
-    background traffic measured. The command reads the cluster's log files, so it also works after
-    `kvctl down`. Anything that reaches into the period of --since is printed in full. `-o json` has
-    both the incidents and the rows, and `-o jsonl` has a line for each row.
+    An incident begins with its first cause or symptom, and lasts until its causes have ended and
+    the cluster has recovered. Its cost is what `kvctl bench` and the dashboard's background traffic
+    measured. The command reads the cluster's log files, so it also works after `kvctl down`.
+    Anything that reaches into the period of --since is printed in full. `-o json` has both the
+    incidents and the rows, and `-o jsonl` has a line for each row.
 
     Examples:
       kvctl timeline                            every incident in the logs
@@ -86,7 +88,8 @@ def timeline(
         now_ms=now_ms,
         replica_timeout_ms=config.timing.replica_timeout_ms,
     )
-    incidents = [item for item in find_incidents(events, runs, now_ms) if item.reaches(since_ms)]
+    incidents = find_incidents(events, runs, members=config.names, now_ms=now_ms)
+    incidents = [item for item in incidents if item.span.ended_ms >= since_ms or not item.is_over]
     leftovers = Leftovers(events)
     summaries = [summarize(incident, entries, leftovers) for incident in incidents]
     entries = [row for row in entries if row.until_ms >= since_ms and (all_ or not row.is_minor)]
@@ -171,17 +174,26 @@ def _row_document(row: TimelineEntry) -> TimelineRowDocument:
 
 
 def _incident_document(summary: Summary) -> IncidentDocument:
-    incident, cost = summary.incident, summary.cost
+    incident, (total, phases) = summary.incident, summary.impacts
     return IncidentDocument(
         at=incident.span.began_ms,
         until=incident.span.ended_ms,
         ongoing=not incident.is_over,
         causes=tuple(map(_cause_document, incident.causes)),
         detected_at=min((finding.at_ms for finding in summary.findings), default=None),
-        cost=None
-        if cost is None
-        else CostDocument(
-            cost.requests, cost.failed, cost.usual_p99_ms, cost.peak_p99_ms, cost.unmeasured_ms
+        cost=_cost_document(total.cost),
+        marked_down_ms=dict(total.marked_down_ms),
+        all_down_ms=total.blackout_ms,
+        phases=tuple(
+            PhaseDocument(
+                at=phase.span.began_ms,
+                until=phase.span.ended_ms,
+                causes=tuple(map(incident.causes.index, phase.causes)),
+                cost=_cost_document(impact.cost),
+                marked_down_ms=dict(impact.marked_down_ms),
+                all_down_ms=impact.blackout_ms,
+            )
+            for phase, impact in phases
         ),
         failed_attempts=failed_attempts(incident),
         hints_delivered=hints_delivered(incident),
@@ -190,11 +202,25 @@ def _incident_document(summary: Summary) -> IncidentDocument:
     )
 
 
+def _cost_document(cost: Cost | None) -> CostDocument | None:
+    if cost is None:
+        return None
+    return CostDocument(
+        requests=cost.requests,
+        failed=cost.failed,
+        usual_p99_ms=cost.usual_p99_ms,
+        peak_p99_ms=cost.peak_p99_ms,
+        unmeasured_ms=cost.unmeasured_ms,
+        no_read_ms=cost.no_read_ms,
+        no_write_ms=cost.no_write_ms,
+        stale=cost.stale,
+    )
+
+
 def _cause_document(cause: Cause) -> CauseDocument:
-    ended_ms = max((ending.at_ms for ending in cause.endings), default=cause.at_ms)
     return CauseDocument(
         at=cause.at_ms,
-        until=None if cause.is_in_force() else ended_ms,
+        until=None if cause.is_in_force() else cause.span.ended_ms,
         kind=cause.action.events[0].kind,
         text=describe_cause(cause),
         fault=cause.action.fault.id if cause.action.fault else None,

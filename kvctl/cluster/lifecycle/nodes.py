@@ -40,7 +40,7 @@ from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
 from kvctl.cluster.state.durability import upgrade_durability
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.engine.operator_events import OperatorAction
+from kvctl.engine.operator_events import OperatorAction, OperatorWiped
 from kvctl.errors import HomeError, KvctlError, NodeStartError
 from kvctl.processes.discovery import GRACE_S, ProcessIdentity, ProcessState, process_state
 from kvctl.processes.ports import check_ports
@@ -255,10 +255,15 @@ def wipe_nodes(
     for name in names:
         record_identity(state, name)
         _delete_data(state, name)
-        state.log_action(OperatorAction.WIPE, [name], at_ms)
+        _log_wipe(state, name, at_ms, was_running=name in running)
     if to_restart:
         start_nodes(state, to_restart, timeout_s=timeout_s)
     return names
+
+
+def _log_wipe(state: LockedState, name: str, at_ms: int, *, was_running: bool) -> None:
+    event = OperatorWiped(name, scheduled=False, was_running=was_running)
+    state.history.record(lambda _: [event], at_ms=at_ms)
 
 
 def save_overruled_disks(state: LockedState, names: Sequence[str]) -> None:

@@ -21,6 +21,7 @@ import msgspec
 from kvctl.analysis.cluster_view.observation import EventsMissed, Observation, RecordedEvent, Report
 from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
+from kvctl.analysis.timeline.signs import RecoveryReport
 from kvctl.dashboard.feeds.base import FeedError
 from kvctl_node.protocol.events import NodeEvent
 
@@ -89,6 +90,8 @@ class FeedRecorder:
     def _admit_event(self, event: NodeEvent) -> bool:
         if event.kind == FAILURE_KIND or event.kind in INTERVENTION_KINDS:
             return True  # The burst of events in an incident must not hide its cause or impact.
+        if isinstance(event, RecoveryReport):
+            return True
         second = event.at_ms // 1000
         if second != self._second:
             self._second, self._events = second, 0

@@ -43,7 +43,7 @@ COLUMNS = (
 )
 _HOLD = MenuItem("h", "pause all hint delivery", ("hints", "hold"))
 _RELEASE = MenuItem("r", "resume all hint delivery", ("hints", "release"))
-_EVENT_KINDS = ("hint_stored", "hint_delivered", "hint_dropped")
+_EVENT_KINDS = ("hint_stored", "hint_delivered", "hint_redirected", "hint_dropped")
 _LIST_KEY = Key(
     "tab", "key list", about="Move between the queues and the keys in the selected one."
 )

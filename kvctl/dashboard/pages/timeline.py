@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from operator import itemgetter
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -210,13 +209,11 @@ class TimelinePage(Page):
             return
         entry = self._entries.get(self.table.cursor_key)
         at_ms = math.inf if entry is None or self.table.follows else entry.until_ms
-        starts = [(span.began_ms, item) for item in incidents for span in item.periods]
-        earlier = [start for start in starts if start[0] <= at_ms] or starts[:1]
-        _, incident = max(earlier, key=itemgetter(0))
-        title = f"incident {incidents.index(incident) + 1} of {len(incidents)}"
+        number = max(1, sum(incident.span.began_ms <= at_ms for incident in incidents))
+        title = f"incident {number} of {len(incidents)}"
         if title != pane.border_title:
             pane.border_title = title
-        summary = summarize(incident, self._all_rows, self._leftovers)
+        summary = summarize(incidents[number - 1], self._all_rows, self._leftovers)
         heading, *facts = summary.lines(
             pane.size.width, self.size.height // 2 - pane.styles.gutter.height
         )

@@ -1,29 +1,29 @@
 """The lines above the load chart: any current alarm, and what the recent incidents cost.
 
-    FAILING  since 12:00:31: 321 of 900 requests failed
+    FAILING  since 12:00:31: 321 of 900 requests failed  (killed n2)
       963 attempts got an error from n1 (no quorum); clients can retry
-    12:00:10 for 2s: none of 300 requests failed; p99 rose from 6ms to 413ms
-    2 more incidents since 11:58:02: 35 requests failed
+    12:00:10 for 12s: no node was running for 12s; cost unknown  (n1,n2,n3 crashed)
+    2 more since 11:58:02: 35 requests failed
 
-The sentences are those of an incident's summary. The latest incident comes first, and the last line
-counts those for which there is no room.
+The sentences are those of an incident's summary. An incident with several causes has a line for
+each phase that had a cost. The worst comes first, unless requests are failing now, and the last
+line counts those for which there is no room.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
+from typing import NamedTuple
 
 from rich.text import Text
 
-from kvctl.analysis.timeline.incident_cost import (
-    client_cost,
-    describe_attempts,
-    describe_cost,
-    name_clients,
-)
+from kvctl.analysis.timeline.cause_text import name_cause, name_phase
+from kvctl.analysis.timeline.impact import Impact, measure_impacts
+from kvctl.analysis.timeline.incident_cost import describe_attempts, name_clients
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.dashboard.model.load_alarm import load_alarm
-from kvctl.dashboard.model.throughput_history import runs_in, samples_in, total_load
+from kvctl.dashboard.model.throughput_history import SPANS_MS, runs_in, samples_in, total_load
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN
 from kvctl.dashboard.widgets.time_axis import format_time_of_day
@@ -32,17 +32,31 @@ from kvctl.text.plural import pluralize
 LINES_MAX = 4
 
 
+class _Period(NamedTuple):
+    """An incident, or one of its phases."""
+
+    incident: Incident
+    impact: Impact
+    name: str
+
+
 def load_headlines(context: RenderContext, lines_max: int = LINES_MAX) -> list[Text]:
     """Describe the alarm and the recent incidents in at least one line, and at most `lines_max`."""
-    incidents = sorted(context.load_incidents, key=lambda incident: -incident.span.ended_ms)
+    since_ms = context.load_window.end_ms - SPANS_MS[-1]
+    periods = [item for incident in context.load_incidents for item in _periods(incident, since_ms)]
     alarm, notes = load_alarm(context.view, context.load_window.end_ms), list(_unreported(context))
-    is_merged = bool(alarm and not alarm.text and incidents)
+    is_merged = bool(alarm and not alarm.text and periods)
+    current = [periods.pop()] if is_merged else []
+    periods = current + sorted(
+        periods, key=attrgetter("impact.severity", "impact.span"), reverse=True
+    )
     room = min(lines_max, LINES_MAX) - len(notes) - bool(alarm and not is_merged)
-    listed = incidents if len(incidents) <= room else incidents[: max(1, room - 1)]
+    listed = periods if len(periods) <= room else periods[: max(1, room - 1)]
     lines = list(map(_cost_line, listed))
-    if others := incidents[len(listed) :]:
-        lines.append(_count_others(others))
-    if 0 < len(lines) < room and (attempts := describe_attempts(incidents[0])):
+    if others := periods[len(listed) :]:
+        lines.append(_count_others([period.impact for period in others]))
+    has_room = 0 < len(lines) < room and not periods[0].incident.is_divided
+    if has_room and (attempts := describe_attempts(periods[0].incident)):
         lines.insert(1, Text(f"  {attempts}", DIM))
     if alarm:
         color = BAD if alarm.is_severe else WARN
@@ -51,20 +65,33 @@ def load_headlines(context: RenderContext, lines_max: int = LINES_MAX) -> list[T
     return [*lines, *notes][:lines_max] or [_no_failures(context)]
 
 
-def _cost_line(incident: Incident) -> Text:
-    began, cost = format_time_of_day(incident.span.began_ms), client_cost(incident)
-    period = f"{began} for {incident.span.length}" if incident.is_over else f"since {began}"
-    if cost is None:
-        return Text(f"{period}: cost {describe_cost(cost)}")
-    style = f"bold {BAD}" if cost.failed else f"bold {WARN}" if cost.slow_ms else PLAIN
-    return Text.assemble(f"{period}: ", (describe_cost(cost, is_brief=True), style))
+def _periods(incident: Incident, since_ms: int) -> list[_Period]:
+    """Return the recent phases that had a cost, or the whole incident if that says as much."""
+    total, phases = measure_impacts(incident)
+    if not incident.is_divided or total.is_harmless:
+        return [_Period(incident, total, ", ".join(map(name_cause, incident.causes)))]
+    return [
+        _Period(incident, impact, name_phase(incident, phase))
+        for phase, impact in phases
+        if phase.span.ended_ms > since_ms and not impact.is_harmless
+    ]
 
 
-def _count_others(incidents: Sequence[Incident]) -> Text:
-    since = format_time_of_day(min(incident.span.began_ms for incident in incidents))
-    failed = sum(sample.failed for incident in incidents for _, sample in incident.samples)
+def _cost_line(period: _Period) -> Text:
+    incident, impact, name = period
+    began = format_time_of_day(impact.span.began_ms)
+    is_over = incident.is_over or impact.span.ended_ms < incident.span.ended_ms
+    when = f"{began} for {impact.span.length}" if is_over else f"since {began}"
+    style = f"bold {BAD}" if impact.lost_ms else PLAIN if impact.is_harmless else f"bold {WARN}"
+    cause = f"  ({name})" if name else ""
+    return Text.assemble(f"{when}: ", (impact.describe(), style), (cause, DIM))
+
+
+def _count_others(impacts: Sequence[Impact]) -> Text:
+    since = format_time_of_day(min(impact.span.began_ms for impact in impacts))
+    failed = sum(impact.cost.failed for impact in impacts if impact.cost)
     cost = f": {pluralize(failed, 'request')} failed" if failed else ""
-    return Text(f"{pluralize(len(incidents), 'more incident')} since {since}{cost}", WARN)
+    return Text(f"{len(impacts)} more since {since}{cost}", WARN)
 
 
 def _unreported(context: RenderContext) -> Iterator[Text]:

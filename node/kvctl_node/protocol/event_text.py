@@ -12,6 +12,7 @@ from kvctl_node.protocol.events import (
     FaultSet,
     HintDropped,
     HintStored,
+    KeysRepaired,
     KeyWritten,
     NodeEvent,
     RebuildStarted,
@@ -69,6 +70,8 @@ def _template(event: NodeEvent, with_queue: bool) -> str:
             return _UPDATES.get(event.update, event.template) + revision
         case HintStored():
             return _hint_stored_template(event) + (" ({queued} pending)" if with_queue else "")
+        case KeysRepaired() if event.tombstones:
+            return "repaired {count} records with {peer}, including {tombstones} tombstones"
         case RebuildStarted(partitions=0):
             return "checked for ranges to rebuild ({reason}) and found none"
         case ClockCorrected(by_ms=0):

@@ -31,7 +31,7 @@ class NodeEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, t
     """The description of the kind. The subject is the node, and braces name fields."""
 
     at_ms: int = msgspec.field(default=0, name="at")
-    """The node's wall-clock time."""
+    """The host's wall-clock time, which no clock fault affects."""
     node: str = ""
     generation: int = 0
     """The number of times that the node has started."""
@@ -214,6 +214,13 @@ class HintDelivered(HintEvent, frozen=True, tag="hint_delivered"):
     """The first few of the keys."""
 
 
+class HintRedirected(HintEvent, frozen=True, tag="hint_redirected"):
+    template = "redirected {count} hints for {target} to other replicas ({queued} pending)"
+    queued: int
+    replacements: dict[str, int]
+    """The number of hints that took their place, by target. One hint can become several."""
+
+
 class HintDropped(HintEvent, frozen=True, tag="hint_dropped"):
     template = "dropped {count} hints for {target}: {reason}"
     reason: str
@@ -244,6 +251,8 @@ class MerkleRound(PeerEvent, frozen=True, tag="merkle_round"):
 class KeysRepaired(PeerEvent, frozen=True, tag="keys_repaired"):
     template = "repaired {count} keys with {peer}"
     count: int
+    tombstones: int | None = None
+    """How many of the `count` keys are deleted."""
     keys: Sequence[str] | None = None
     """The first few of the keys."""
 

@@ -19,7 +19,7 @@ from kvctl.schemas.timeline import TimelineDocument
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent
 from tests.cli.cli_run import Command
-from tests.unit.analysis.timeline.incidents import History, to_ms, two_kills
+from tests.unit.analysis.timeline.incidents import History, to_ms, two_kills_and_recovery
 
 
 def write_logs(shop: ClusterDirectory, events: Iterable[NodeEvent], first_seq: int = 1) -> None:
@@ -46,7 +46,7 @@ def texts(kvctl: Command, *options: str) -> list[str]:
 @pytest.fixture
 def history(shop: ClusterDirectory) -> History:
     """Two kills, as far as the nodes of `shop` have logged them."""
-    history = two_kills()
+    history = two_kills_and_recovery()
     history.events = [event for event in history.events if event.node != "n3"]
     return history
 
@@ -65,6 +65,7 @@ def test_an_incident_has_its_cause_detection_cost_and_recovery(
         ("client_requests_failed", ("bench",), 90),
         ("operator_started", (OPERATOR,), 0),
         ("hint_delivered", ("n1",), 0),
+        ("member_alive", ("n1",), 0),
     ]
     assert (document.rows[6].at, document.rows[6].until) == (to_ms(10), to_ms(19))
     assert (document.incomplete_before, outcome.stderr) == (None, "")
@@ -82,6 +83,12 @@ def test_an_incident_has_its_cause_detection_cost_and_recovery(
         90,
         11_000,
     )
+    assert (incident.cost.no_write_ms, incident.marked_down_ms) == (None, {"n2": 15_000})
+    assert [(item.at, item.causes, item.cost and item.cost.failed) for item in incident.phases] == [
+        (to_ms(1), (0,), None),
+        (to_ms(10), (0, 1), 90),
+        (to_ms(19), (), None),
+    ]
     assert (incident.failed_attempts, incident.hints_delivered, incident.ongoing) == (
         3000,
         10,
@@ -125,7 +132,7 @@ def test_since_keeps_a_row_that_reaches_into_the_period_whole(
     shop: ClusterDirectory, history: History, kvctl: Command
 ) -> None:
     write_logs(shop, history.events)
-    assert texts(kvctl, "--since=45s") == texts(kvctl)[-3:]
+    assert texts(kvctl, "--since=45s") == texts(kvctl)[-4:]
     assert texts(kvctl, "--since=45s")[0].startswith("3,000 attempts failed")
     assert texts(kvctl, "--since=5s") == []
     assert kvctl("timeline", "--since", "soon").code == 2

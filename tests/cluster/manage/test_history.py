@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -101,3 +102,65 @@ def test_a_crash_of_all_nodes_is_recorded_once_by_whichever_command_comes_first(
     assert len(crashed()) == 15
     assert sum(row.endswith("n3 crashed") for row in causes(kvctl)) == 5
     assert len(kvctl("events", "--kind", "cluster_stopped", "-o", "jsonl").lines) == 1
+
+
+def converged_incident(kvctl: Command) -> dict:
+    """Return the latest incident, which must be over as soon as the cluster has converged."""
+    assert kvctl("wait", "converged", "--timeout", "2m").code == 0
+    incident = kvctl("timeline", "-o", "json").document["incidents"][-1]
+    assert not incident["ongoing"], incident["lines"]
+    return incident
+
+
+def store_hints_for(name: str, cluster: Cluster, kvctl: Command) -> int:
+    """Kill a node, write keys that it misses, and return the number of its hints."""
+    cluster.kill(name)
+    assert kvctl("wait", "noticed").code == 0
+    keys = [f"k{number}" for number in range(20)]
+    with cluster.client() as client:
+        for key in keys:
+            client.put(key, b"v", w=3)
+    return sum(node["hints"] or 0 for node in kvctl("status", "-o", "json").document["nodes"])
+
+
+@pytest.mark.ci
+def test_a_recovery_belongs_to_its_incident_whatever_the_clocks_say(
+    cluster: Cluster, kvctl: Command
+) -> None:
+    assert kvctl("clock", "n1", "n2", "n3", "n4", "--skew", "-1h").code == 0
+    hints = store_hints_for("n2", cluster, kvctl)
+    cluster.start("n2")
+    assert kvctl("wait", "hints=0").code == 0
+    cluster.heal()
+    assert converged_incident(kvctl)["hints_delivered"] == hints > 0
+
+
+@pytest.mark.ci
+def test_a_force_removal_delivers_no_more_hints_than_existed(
+    cluster: Cluster, kvctl: Command
+) -> None:
+    hints = store_hints_for("n2", cluster, kvctl)
+    assert kvctl("node", "replace", "n2", "--lost").code == 0
+    incident = converged_incident(kvctl)
+    assert incident["hints_delivered"] == 0
+    assert f"{hints} hints redirected" in " ".join(incident["lines"])
+
+
+@pytest.mark.ci
+def test_a_wipe_is_one_cause_and_its_rebuild_tells_keys_from_tombstones(
+    cluster: Cluster, kvctl: Command
+) -> None:
+    with cluster.client() as client:
+        for number in range(40):
+            client.put(f"k{number}", b"v", w=3)
+        for number in range(10, 40):
+            client.delete(f"k{number}", w=3)
+    [keys] = [
+        node["keys"]
+        for node in kvctl("status", "-o", "json").document["nodes"]
+        if node["node"] == "n2"
+    ]
+    cluster.wipe("n2")
+    incident = converged_incident(kvctl)
+    assert [cause["text"] for cause in incident["causes"]] == ["wiped n2"]
+    assert re.search(rf"; {keys} keys and \d+ tombstones repaired", incident["lines"][-1])

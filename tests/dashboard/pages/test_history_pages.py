@@ -33,7 +33,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     no_response,
     node_response,
 )
-from tests.unit.analysis.timeline.incidents import two_kills
+from tests.unit.analysis.timeline.incidents import two_kills, two_kills_and_recovery
 
 
 def event_rows(dashboard: Dashboard) -> list[str]:
@@ -135,7 +135,7 @@ def test_export_has_the_rows_on_the_screen_and_raw_events_for_shiviz(
 
 
 def test_the_timeline_summarizes_the_incident_of_the_selected_row() -> None:
-    history = two_kills()
+    history = two_kills_and_recovery()
     history.act(OperatorAction.PAUSE, 60, "n1")
 
     async def scenario(dashboard: Dashboard) -> None:

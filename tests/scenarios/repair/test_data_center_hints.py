@@ -58,8 +58,8 @@ def test_oracle_detects_replica_omitted_from_hint_split(
     """The oracle must detect an omitted replica even if another replica has received the write."""
     replace = HintedHandoff._replace_hint
 
-    def omit_first(self, hint, missed_by: Sequence[str], now) -> None:
-        replace(self, hint, missed_by[1:], now)
+    def omit_first(self, hint, missed_by: Sequence[str], now) -> list[str] | None:
+        return replace(self, hint, missed_by[1:], now)
 
     monkeypatch.setattr(HintedHandoff, "_replace_hint", omit_first)
     cluster = CheckedCluster()

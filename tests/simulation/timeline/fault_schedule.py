@@ -10,10 +10,12 @@ from msgspec import UNSET
 
 from kvctl_node.protocol.link_fault import LinkFault
 
-PROCESS_FAULTS = ("kill", "pause", "crash", "total crash")
+PROCESS_FAULTS = ("kill", "pause", "hang", "crash", "total crash")
+"""A hang is a pause that kvctl knows nothing of."""
 CHANGE_KINDS = ("add", "remove", "replace")
 _KINDS = (
     *PROCESS_FAULTS,
+    "skew",
     *("pause", "isolate", "one-way", "slow node", "slow link", "slow disk", "slow disk"),
 )
 
@@ -29,15 +31,18 @@ class Fault(NamedTuple):
     began_s: int
     ended_s: int | None
     is_hidden: bool = False
+    skew_ms: int = 0
 
     @property
     def cuts(self) -> bool:
         return self.kind in ("isolate", "one-way")
 
     def injected(self, at_ms: int) -> LinkFault:
-        """Return a link or disk fault as kvctl would create it."""
+        """Return a link, disk or clock fault as kvctl would create it."""
         if self.cuts:
             effect = {"kind": "isolate", "drop": True}
+        elif self.kind == "skew":
+            effect = {"kind": "clock", "nodes": (self.node,), "skew_ms": self.skew_ms}
         elif self.links:
             effect = {"kind": "link", "delay_ms": self.delay_ms}
         else:
@@ -57,7 +62,7 @@ def draw_faults(rng: random.Random, names: list[str]) -> list[Fault]:
         node = node if rng.random() < 0.4 else rng.choice(names)
         began_s, length_s = rng.randint(3, 14), rng.randint(3, 15)
         if number == count and length_s % 3 == 0:
-            began_s += 28  # This is often a separate incident.
+            began_s += rng.choice((28, 28, 50))  # Only a standing fault bridges this gap.
         is_lasting = rng.random() < 0.4
         if kind in PROCESS_FAULTS:  # A process has one state at a time.
             affected = names if kind == "total crash" else [node]
@@ -75,8 +80,11 @@ def draw_faults(rng: random.Random, names: list[str]) -> list[Fault]:
 
 
 def _with_effect(rng: random.Random, fault: Fault, names: list[str]) -> list[Fault]:
-    """Fill in a link or disk fault. `one-way` is an isolation whose directions heal separately."""
+    """Fill in a fault's effect. `one-way` is an isolation whose directions heal separately."""
     node = fault.node
+    if fault.kind == "skew":
+        skew_ms = rng.choice((-3_600_000, -20_000, 20_000, 3_600_000))
+        return [fault._replace(skew_ms=skew_ms, is_hidden=rng.random() < 0.3)]
     peers = [name for name in names if name != node]
     peers = {"slow link": [rng.choice(peers)], "slow disk": []}.get(fault.kind, peers)
     directions = [tuple(product([node], peers)), tuple(product(peers, [node]))]

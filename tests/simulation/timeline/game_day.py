@@ -27,14 +27,16 @@ from kvctl.engine.operator_events import OPERATOR, NodeCrashed, OperatorAction
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.lateness import Lateness, find_lateness
-from kvctl.processes.client_load import ClientLoad
+from kvctl.processes.client_load import ClientLoad, Outcomes
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import StoreError
+from kvctl_node.membership.failure_detector import Liveness
 from kvctl_node.membership.pace import Pace
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, NewMember
 from kvctl_node.protocol.client_messages import Failed
 from kvctl_node.protocol.events import KEY_EVENTS, FaultLifted, FaultSet, NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.protocol.peer_messages import PeerFrame
 from tests.simulation.timeline.fault_schedule import (
     CHANGE_KINDS,
     PROCESS_FAULTS,
@@ -66,7 +68,9 @@ class Cause(NamedTuple):
     what: str
     """`inject`, `heal`, `crash`, a kind of change, its outcome, or the verb of an action."""
     nodes: frozenset[str]
-    fault: Fault | None = None
+    fault: Fault | None
+    found_recovered: bool
+    """Whether the cluster had recovered from everything before."""
 
 
 class Observed(NamedTuple):
@@ -79,6 +83,20 @@ class Observed(NamedTuple):
     """The number of hints for the peer on each running node."""
 
 
+class Health(NamedTuple):
+    """The true state of the running nodes at the end of a second."""
+
+    suspected: frozenset[str]
+    marked_down: frozenset[str]
+    is_repairing: bool
+    """Whether any hints or rebuilds are pending."""
+    is_hung: bool
+
+    @property
+    def is_recovering(self) -> bool:
+        return bool(self.suspected) or self.is_repairing
+
+
 class GameDay(SimulatedCluster):
     """A run, with the dashboard's view of it and the facts that the view must match."""
 
@@ -89,6 +107,9 @@ class GameDay(SimulatedCluster):
         self.logged: list[NodeEvent] = []
         self.failed_requests: list[tuple[int, int]] = []
         """The end of each second in which the measured client had failures, and their number."""
+        self.client_rows: list[ClientLoad] = []
+        self.health: dict[int, Health] = {}
+        self.hung: set[str] = set()
         self.causes: list[Cause] = []
         self.observed: dict[EventKey, Observed] = {}
         self.unnoticed: dict[str, NodeCrashed] = {}
@@ -125,6 +146,7 @@ class GameDay(SimulatedCluster):
             self._send_requests(second)
             self.run_for(second - self.time_s)
             self._publish(second)
+            self.health[self.wall_ms] = self._health()
             if self.causes and self.wall_ms - self.causes[-1].at_ms > 1000 * (SETTLED_S - 5):
                 self.verdicts.append(self._status())
             if second in moments_s:
@@ -179,9 +201,15 @@ class GameDay(SimulatedCluster):
     def _begin(self, what: str, nodes: Iterable[str], fault: Fault | None = None) -> None:
         self.run_for(0.002)
         self.verdicts.clear()
-        self.causes.append(Cause(self.wall_ms, what, frozenset(nodes), fault))
+        is_recovered = not self._health().is_recovering
+        self.causes.append(Cause(self.wall_ms, what, frozenset(nodes), fault, is_recovered))
 
     # ------------------------------------------------------------ faults
+
+    def arrive(self, receiver: str, frame: PeerFrame) -> None:
+        """Drop a dead node's delayed messages, which a real node holds until they are due."""
+        if self.hosts[frame.sender].node is not None:
+            super().arrive(receiver, frame)
 
     def _act(self, second: int) -> None:
         for fault in self.faults:
@@ -209,10 +237,14 @@ class GameDay(SimulatedCluster):
         names = [
             name for name in self.running() if fault.kind == "total crash" or name == fault.node
         ]
-        if fault.kind == "pause":
+        if fault.kind in ("pause", "hang"):
             # A simulated host would finish its commit and log events, which no stopped process can.
             names = [name for name in names if not self.hosts[name].is_committing]
-        if "crash" not in fault.kind:
+        if fault.kind == "hang":
+            self.hung.update(names)
+            for name in names:
+                self.pause(name)
+        elif "crash" not in fault.kind:
             self._operate(OperatorAction[fault.kind.upper()], names)
         elif names:
             self._begin("crash", names, fault)
@@ -223,7 +255,11 @@ class GameDay(SimulatedCluster):
 
     def _revive(self, fault: Fault) -> None:
         names = [name for name in self.names if fault.kind == "total crash" or name == fault.node]
-        if fault.kind == "pause":
+        if fault.kind == "hang":
+            for name in self.hung.intersection(names):
+                self.hung.remove(name)
+                self.resume(name)
+        elif fault.kind == "pause":
             self._operate(
                 OperatorAction.RESUME, [name for name in names if self.hosts[name].paused]
             )
@@ -268,6 +304,7 @@ class GameDay(SimulatedCluster):
             self.network.quality[link] = LinkQuality(delay_s=delays_ms[link] / 1000)
         for name, host in self.hosts.items():
             host.storage.commit_delay_s = delays_ms[name] / 1000
+            host.wall_ahead_ms = sum(fault.skew_ms for fault in self._active if fault.node == name)
 
     # ------------------------------------------------------------ membership changes
 
@@ -369,8 +406,26 @@ class GameDay(SimulatedCluster):
         if failed:
             self.failed_requests.append((self.wall_ms, failed))
         is_last = second == self.bench_s[-1]
-        self._unseen.append(
-            ClientLoad(self.wall_ms, 1000, "a", "bench", True, is_last, ok=ok, unknown=failed)
+        row = ClientLoad(self.wall_ms, 1000, "a", "bench", True, is_last, ok=ok, unknown=failed)
+        row = replace(row, reads=Outcomes(0, 0), writes=Outcomes(ok, failed), stale=0)
+        self.client_rows.append(row)
+        self._unseen.append(row)
+
+    def _health(self) -> Health:
+        paused = set(self.running()) - set(self._responding()) - self.hung
+        nodes = [self.node(name) for name in self.running() if name not in paused]
+        beliefs = {
+            (peer, member.belief)
+            for node in nodes
+            for peer, member in node.parts.membership.detector.members.items()
+            if peer in self.names
+        }
+        snapshots = [node.snapshot(self.now) for node in nodes]
+        return Health(
+            suspected=frozenset(peer for peer, belief in beliefs if belief is not Liveness.UP),
+            marked_down=frozenset(peer for peer, belief in beliefs if belief is Liveness.DOWN),
+            is_repairing=any(item.hints or item.rebuilding for item in snapshots),
+            is_hung=bool(self.hung.intersection(self.running())),
         )
 
     def unreachable_nodes(self) -> set[str]:
@@ -379,7 +434,7 @@ class GameDay(SimulatedCluster):
         return {
             name
             for name in names
-            if all(peer == name or (peer, name) in self.cut for peer in names)
+            if all(peer == name or {(peer, name), (name, peer)} & self.cut for peer in names)
         }
 
     def _responding(self) -> list[str]:

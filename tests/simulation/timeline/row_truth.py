@@ -17,7 +17,10 @@ _PAST_TENSE = {
     **{"kill": "killed", "start": "started", "pause": "paused", "resume": "resumed"},
     "remove": "removed",
 }
-_FAULT_WORDS = {"isolate": "isolate {}", "one-way": "isolate {}", "slow disk": "slow disk {}"}
+_FAULT_WORDS = {
+    **{"isolate": "isolate {}", "one-way": "isolate {}"},
+    **{"slow disk": "slow disk {}", "skew": "skewed clock {}"},
+}
 _STATES: dict[str, Callable[[Observed], bool]] = {
     "up": lambda state: state.belief == "up",
     "suspect": lambda state: state.belief == "suspect",

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from itertools import pairwise, product
+from collections.abc import Sequence
+from itertools import product
 from operator import attrgetter
 
 from kvctl.analysis.diagrams.space_time import TimelineEntry
@@ -19,6 +19,7 @@ from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.load_headline import load_headlines
 from kvctl_node.protocol.events import (
     HintDelivered,
+    HintRedirected,
     MemberDown,
     MemberLeft,
     MemberSuspected,
@@ -26,25 +27,26 @@ from kvctl_node.protocol.events import (
 )
 from tests.simulation.timeline.fault_schedule import CHANGE_KINDS
 from tests.simulation.timeline.game_day import Cause, GameDay
+from tests.simulation.timeline.incident_truth import check_boundaries, check_phases, client_rows_of
 
-QUIET_MS = 10_000
 NAMES = r"(n\d(?:,n\d)*)"
-_PROLONGING_KINDS = ("hint_delivered", "copies_brought_home", "rebuild_finished", "gain_finished")
 
 
 def check_summaries(day: GameDay, rows: Sequence[TimelineEntry]) -> None:
     """Check the summaries and the load page's headlines at the current moment."""
     events = sort_causally(day.view.events)
-    incidents = find_incidents(events, day.view.client_runs.values(), day.wall_ms)
+    incidents = find_incidents(
+        events, day.view.client_runs.values(), members=day.names, now_ms=day.wall_ms
+    )
     summaries = [summarize(incident, rows, Leftovers(events)) for incident in incidents]
     try:
         check_causes(day, summaries)
         check_in_force(day, summaries)
         check_totals(day, summaries)
-        if not day.unnoticed:
-            check_boundaries(day, summaries)
+        check_boundaries(day, summaries)
         for summary in summaries:
             check_figures(day, summary, summaries)
+            check_phases(day, summary, summaries)
             check_detection(day, summary, summaries)
     except AssertionError as error:
         error.add_note("\n".join(line for summary in summaries for line in summary.lines()))
@@ -60,9 +62,9 @@ def number(pattern: str, text: str) -> int:
     return int(found[1].replace(",", "").replace("none", "0")) if found else 0
 
 
-def is_within(summary: Summary, at_ms: int, *, slack_ms: int = 0) -> bool:
-    periods = summary.incident.periods
-    return any(began_ms <= at_ms <= ended_ms + slack_ms for began_ms, ended_ms in periods)
+def is_within(summary: Summary, at_ms: int) -> bool:
+    began_ms, ended_ms = summary.incident.span
+    return began_ms <= at_ms <= ended_ms
 
 
 def story(summary: Summary) -> list[str]:
@@ -121,7 +123,7 @@ def check_in_force(day: GameDay, summaries: Sequence[Summary]) -> None:
     states = re.findall(rf"{NAMES} (?:is|are) (down|paused)", text)
     claimed = [(name, state) for names, state in states for name in names.split(",")]
     running = day.running()
-    true = [(name, "paused") for name in running if day.hosts[name].paused]
+    true = [(name, "paused") for name in set(running) - day.hung if day.hosts[name].paused]
     true += [(name, "down") for name in day.names if name not in (*running, *day.unnoticed)]
     # A node has been removed once its peers say so, even if the command has yet to clean up.
     left = {event.member for event in of_type(MemberLeft, day.logged)}
@@ -141,73 +143,22 @@ def check_totals(day: GameDay, summaries: Sequence[Summary]) -> None:
     assert not any("fail" in text for text in attempts)
     context = RenderContext(day.view, day.wall_ms, FeedKind.LIVE)
     lines = [line.plain for line in load_headlines(context)]
-    assert (
-        sum(number(r": # (?:of .*)?requests? (?:from bench )?failed", line) for line in lines)
-        == failed
-    )
-
-
-def activities(day: GameDay) -> Iterator[tuple[int, int]]:
-    """Yield the first and last time of everything that prolongs an incident."""
-    for cause in day.causes:
-        if cause.what not in ("crash", "start", "remove") or (
-            cause.what == "remove" and cause.fault
-        ):
-            yield cause.at_ms, cause.at_ms
-    yield from ((at_ms - 1000, at_ms) for at_ms, _ in day.failed_requests)
-    yield from ((event.first_ms, event.last_ms) for event in of_type(RequestsFailed, day.logged))
-
-
-def check_boundaries(day: GameDay, summaries: Sequence[Summary]) -> None:
-    """Only ten quiet seconds separate two incidents, and no incident hides such a pause."""
-    busy = sorted(activities(day))
-    for began_ms in sorted(span.began_ms for item in summaries for span in item.incident.periods):
-        recent = [ended_ms for _, ended_ms in busy if 0 < began_ms - ended_ms < QUIET_MS]
-        assert not recent, "an incident begins while the previous one lasts"
-    repairs = [
-        (event.at_ms, event.at_ms) for event in day.logged if event.kind in _PROLONGING_KINDS
-    ]
-    timed = [(cause.at_ms, cause.at_ms) for cause in day.causes]
-    has_transfer = any(
-        re.match("(gain|rebuild)_started", event.kind) and event.partitions for event in day.logged
-    )
-    has_crash = any(cause.what == "crash" for cause in day.causes)  # Its time is an estimate.
-    for summary in () if has_transfer or has_crash else summaries:
-        causes_ms = [cause.at_ms for cause in summary.incident.causes]
-        times_ms = sorted(ms for span in (*busy, *repairs, *timed) for ms in span)
-        for earlier_ms, later_ms in pairwise(times_ms):
-            is_between = causes_ms and causes_ms[0] <= earlier_ms and later_ms <= causes_ms[-1]
-            assert not (is_between and later_ms - earlier_ms >= QUIET_MS), "two incidents in one"
-    is_open = any("not over" in text for item in summaries for text in texts(item, "recovery"))
-    if any(day.wall_ms - ended_ms < QUIET_MS for _, ended_ms in busy):
-        assert is_open, "the incident is not over"
-    elif not has_transfer and all(day.wall_ms - ms >= QUIET_MS for _, ms in (*repairs, *timed)):
-        assert not is_open, "the incident is over"
+    assert sum(number(r"[:;] # (?:of [\d,]+ )?requests? failed", line) for line in lines) == failed
 
 
 def check_figures(day: GameDay, summary: Summary, summaries: Sequence[Summary]) -> None:
     """The cost and the recovery are those of the incident's own time."""
     [cost], [recovery] = texts(summary, "cost"), texts(summary, "recovery")
-    own = (count for at_ms, count in day.failed_requests if is_within(summary, at_ms))
-    assert number(r"^# of", cost) == sum(own), cost
-    samples = [sample for run in day.view.client_runs.values() for sample in run.samples]
-    others = [other for other in summaries if other is not summary]
-    own_samples = [
-        sample
-        for sample in samples
-        if is_within(summary, sample.at_ms, slack_ms=1000)
-        and (
-            is_within(summary, sample.at_ms)
-            or not any(is_within(item, sample.at_ms) for item in others)
-        )
-    ]
-    assert ("unknown" in cost) == (not own_samples), cost
-    assert number(r"of # request", cost) == sum(
-        item.counts.ok + item.failed for item in own_samples
-    )
-    deliveries = of_type(HintDelivered, day.logged)
-    delivered = sum(event.count for event in deliveries if is_within(summary, event.at_ms))
-    assert number(r"# hints? delivered", recovery) == delivered, recovery
+    rows = client_rows_of(day, summary, summaries)
+    assert ("unknown" in cost) == (not rows), cost
+    assert number(r"^# of", cost) == sum(row.unknown for row in rows), cost
+    assert number(r"of # request", cost) == sum(row.ok + row.unknown for row in rows), cost
+    own = [event for event in day.logged if is_within(summary, event.at_ms)]
+    redirected = sum(event.count for event in of_type(HintRedirected, own))
+    assert number(r"# hints? redirected", recovery) == redirected, recovery
+    delivered = sum(event.count for event in of_type(HintDelivered, own))
+    stated = number(r"# hints? delivered", recovery)
+    assert stated <= delivered if redirected else stated == delivered, recovery
 
 
 def check_detection(day: GameDay, summary: Summary, summaries: Sequence[Summary]) -> None:
@@ -215,21 +166,24 @@ def check_detection(day: GameDay, summary: Summary, summaries: Sequence[Summary]
     reports = [
         event
         for event in day.logged
-        if isinstance(event, MemberSuspected | MemberDown)
-        and is_within(summary, event.at_ms, slack_ms=QUIET_MS)
+        if isinstance(event, MemberSuspected | MemberDown) and is_within(summary, event.at_ms)
     ]
-    for text in texts(summary, "detected"):
-        if not (after := re.match(r"after ([\d.]+)(m?s)", text)):
+    for text in re.split(r"(?:^|; )(?=after |no)", "; ".join(texts(summary, "detected")))[1:]:
+        if not (after := re.match(r"after (?:(\d+)m(?!s))?(?:([\d.]+)(m?s))?:", text)):
             # If one incident begins in the millisecond in which another ends, the later one has it.
             starts_ms = {item.incident.span.began_ms for item in summaries if item is not summary}
             own_ms = {event.at_ms for event in reports} - starts_ms
             assert not any(is_within(summary, at_ms) for at_ms in own_ms), text
             continue
-        at_ms = summary.incident.span.began_ms + float(after[1]) * (1 if after[2] == "ms" else 1000)
-        wave = [event for event in reports if -51 <= event.at_ms - at_ms <= 3051]
+        delay_ms = float(after[2] or 0) * (1 if after[3] == "ms" else 1000)
+        at_ms = summary.incident.span.began_ms + 60_000 * int(after[1] or 0) + delay_ms
+        rounding_ms = 501 if after[1] else 51
+        wave = [
+            item for item in reports if -rounding_ms <= item.at_ms - at_ms <= 3000 + rounding_ms
+        ]
         held = {(event.node, event.member) for event in wave}
         mutual = re.findall(rf"{NAMES} and {NAMES} suspect each other", text)
         one_way = re.findall(rf"{NAMES} suspects? {NAMES}", text)
         for observers, subjects in (*one_way, *mutual, *(pair[::-1] for pair in mutual)):
             assert set(product(observers.split(","), subjects.split(","))) <= held, text
-            assert min(event.at_ms for event in wave) - at_ms <= 51, f"misdated: {text}"
+            assert min(event.at_ms for event in wave) - at_ms <= rounding_ms, f"misdated: {text}"

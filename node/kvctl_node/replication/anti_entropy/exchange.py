@@ -30,6 +30,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.errors import CorruptRecordError, ProtocolError
 from kvctl_node.ports import Instant, Record
 from kvctl_node.ports.outbox import KEYS_NAMED_MAX
@@ -98,6 +99,8 @@ class Exchange:
         """The peer's state at the end of a repair, or None until the closing query completes."""
         self.repaired_keys: list[bytes] = []
         """The first few keys that were repaired on either side."""
+        self.repaired_tombstones = 0
+        """How many of the repaired keys are deleted."""
         self._context = context
         self._storage = context.replica.storage
         self._pair = pair
@@ -394,6 +397,8 @@ class Exchange:
         if changed:
             self.state = ExchangeState.REPAIRING
         self._repaired += len(changed)
+        records = filter(None, map(self._read_record, changed))
+        self.repaired_tombstones += sum(is_deleted(record.content) for record in records)
         if len(self.repaired_keys) < KEYS_NAMED_MAX:
             self.repaired_keys += sorted(changed)
 

@@ -348,7 +348,9 @@ class AntiEntropyScheduler:
         )
         if row.keys_repaired:
             keys = format_event_keys(exchange.repaired_keys)
-            self._outbox.record(KeysRepaired(peer=peer, count=row.keys_repaired, keys=keys))
+            self._outbox.record(
+                KeysRepaired(peer, row.keys_repaired, exchange.repaired_tombstones, keys)
+            )
 
     # ------------------------------------------------------------ status and commands
 

@@ -5,13 +5,14 @@ A target is either a node or all replicas of a key in another data center, writt
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from kvctl_node.ports import Hint, HintedKey, Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import HintQueueRow
-from kvctl_node.protocol.events import HintDelivered, HintEvent, HintStored
+from kvctl_node.protocol.events import HintDelivered, HintEvent, HintRedirected, HintStored
 from kvctl_node.replication.coroutine_task import TaskRunner
 from kvctl_node.replication.slow_motion import Throttle
 
@@ -58,6 +59,9 @@ class HintDeliveryQueue:
         """The number of hints added since the last event, not counting renewed ones."""
         self._pending_events: dict[type[HintEvent], list[bytes]] = defaultdict(list)
         """The keys that have not been logged yet, by event kind."""
+        self._redirected = 0
+        self._replacements = Counter[str]()
+        """The hints that have replaced the redirected ones since the last event, by target."""
 
     def on_stored(self, hint: Hint, key: bytes, *, is_new: bool) -> None:
         """Count a write that the target missed. Its hint is new, or replaces one just removed."""
@@ -82,6 +86,11 @@ class HintDeliveryQueue:
         self.delivered += 1
         self._pending_events[HintDelivered].append(key)
 
+    def on_redirected(self, new_targets: Iterable[str]) -> None:
+        """Count a hint that was replaced with a new hint for each of `new_targets`."""
+        self._redirected += 1
+        self._replacements.update(new_targets)
+
     def on_removed(self, number: int, size_bytes: int) -> None:
         """Subtract a removed hint from the queue's totals."""
         self.retained.discard(number)
@@ -103,7 +112,11 @@ class HintDeliveryQueue:
         )
 
     def flush_events(self, target: str, outbox: Outbox) -> None:
-        """Log the hints that were stored and delivered since the last call."""
+        """Log the hints that were stored, delivered and redirected since the last call."""
+        if self._redirected:
+            outbox.record(
+                HintRedirected(target, self._redirected, self.count, dict(self._replacements))
+            )
         for kind, keys in self._pending_events.items():
             names = format_event_keys(keys)
             outbox.record(
@@ -112,4 +125,5 @@ class HintDeliveryQueue:
                 else HintDelivered(target, len(keys), queued=self.count, keys=names)
             )
         self._pending_events.clear()
-        self._new_hints = 0
+        self._replacements.clear()
+        self._new_hints = self._redirected = 0

@@ -39,6 +39,7 @@ _LEVELS_BY_COMPONENT: Final = {
     "hints": {
         "hint_stored": INFO,
         "hint_delivered": INFO,
+        "hint_redirected": INFO,
         "hint_dropped": WARNING,
         "copies_brought_home": INFO,
     },

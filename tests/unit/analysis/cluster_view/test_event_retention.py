@@ -76,13 +76,15 @@ def test_separate_periods_are_dropped_rather_than_merged() -> None:
     assert trim_events(history.events, 2) == history.events[1:]
 
 
-def test_a_recording_keeps_actions_and_failures_during_a_burst(tmp_path: Path) -> None:
+def test_a_recording_keeps_actions_failures_and_recoveries_during_a_burst(tmp_path: Path) -> None:
     history, path = History(), tmp_path / "burst.kvrec"
     for _ in range(EVENTS_PER_S_MAX):
         history.add("n1", 1, "read_repaired")
     history.act(OperatorAction.KILL, 1, "n2")
     history.fail("n1", 1, 1, rejected=1)
+    history.add("n1", 1, "member_alive", member="n3")
     with FeedRecorder(path, cluster="demo", began_ms=0) as recorder:
         for event in history.events:
             recorder.record(event)
-    assert "operator_killed" in path.read_text() and "requests_failed" in path.read_text()
+    for kind in ("operator_killed", "requests_failed", "member_alive"):
+        assert kind in path.read_text()

@@ -60,3 +60,10 @@ def two_kills(outage_s: int = 10) -> History:
     history.add("n1", ended_s + 1, "hint_delivered", target="n2", count=10, queued=0)
     history.add("n3", ended_s + 3, "hint_delivered", target="n2", count=10, queued=0)
     return history
+
+
+def two_kills_and_recovery() -> History:
+    """Return `two_kills`, after which n1 marks n2 up again."""
+    history = two_kills()
+    history.add("n1", 20, "member_alive", member="n2")
+    return history

@@ -50,7 +50,13 @@ def test_an_action_explains_only_its_own_effect(steps: str, labels: str) -> None
 
 
 def test_a_new_dashboard_marks_only_the_earlier_actions_of_recent_incidents() -> None:
-    load = ScriptedLoad().operator("killed", "n2").run(320, n1=SERVING)
+    load = (
+        ScriptedLoad()
+        .operator("killed", "n2")
+        .run(1)
+        .operator("started", "n2")
+        .run(320, n1=SERVING)
+    )
     load.operator("killed", "n3").run(2, n1=SERVING).run(3, n1=REJECTING).run(20, n1=SERVING)
     context = load.reopened().run(2, n1=SERVING).context()
     assert [mark.label for mark in context.incident_marks] == ["kill n3"]

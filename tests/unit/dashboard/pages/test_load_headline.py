@@ -26,7 +26,7 @@ from tests.unit.dashboard.scripted_load import (
 )
 
 NO_FAILURES = "no failed requests reported by bench since TIME"
-UNMEASURED = "cost unknown: no client was measured"
+UNMEASURED = "cost unknown"
 
 
 def headlines(load: ScriptedLoad, lines_max: int = 9) -> list[str]:
@@ -47,9 +47,11 @@ def benchmarked() -> ScriptedLoad:
 
 def test_a_total_outage_costs_what_the_client_counted_also_afterward() -> None:
     load = benchmarked().operator("killed", *NAMES).clients(a={"rejected": 100}).run(28)
-    assert headlines(load) == ["FAILING  since TIME: 2,800 of 2,900 requests failed"]
+    assert headlines(load) == [
+        "FAILING  since TIME: 2,800 of 2,800 requests failed  (killed n1,n2,n3)"
+    ]
     load.operator("started", *NAMES).clients(a=HEALTHY).run(15, n1=SERVING)
-    past = ["TIME for 28s: 2,800 of 3,000 requests failed"]
+    past = ["TIME for 28s: 2,800 of 2,800 requests failed  (killed n1,n2,n3)"]
     assert headlines(load) == headlines(load.reopened().run(2, n1=SERVING)) == past
 
 
@@ -62,7 +64,7 @@ def test_a_rise_in_latency_fits_a_narrow_screen() -> None:
     load = benchmarked().operator("paused", "n2").clients(a={"ok": 1000, "p99_ms": 413})
     load.run(4, n1=SERVING).operator("resumed", "n2").clients(a=HEALTHY).run(11, n1=SERVING)
     assert headlines(load) == [
-        "TIME for 4s: none of 4,200 requests failed; p99 rose from 3ms to 413ms"
+        "TIME for 4s: none of 4,000 requests failed; p99 rose from 3ms to 413ms  (paused n2)"
     ]
 
 
@@ -74,7 +76,7 @@ def test_the_most_severe_alarm_of_any_client_is_shown() -> None:
 def test_runs_add_up_and_wrong_responses_count() -> None:
     load = benchmarked().clients(a={"rejected": 5}, b={"ok": 1, "wrong": 2}, T={"unknown": 1})
     (line,) = headlines(load.run(2, n1=IDLE))
-    assert line.startswith("FAILING  since TIME: 16 of 118 requests failed")
+    assert line.startswith("FAILING  since TIME: 16 of 18 requests failed")
 
 
 def test_an_outage_longer_than_the_history_keeps_its_total() -> None:
@@ -83,22 +85,24 @@ def test_an_outage_longer_than_the_history_keeps_its_total() -> None:
     assert len(load.context().view.client_runs["a"].samples) == LOAD_MAX
 
 
-def test_the_latest_incident_comes_first_and_the_rest_are_counted() -> None:
+def test_current_failures_come_first_then_the_worst_and_the_rest_are_counted() -> None:
     load = benchmarked()
     for count in (500, 20, 30):
-        load.clients(a={"rejected": count}).run(2, n1=IDLE).clients(a=HEALTHY).run(12, n1=SERVING)
+        load.clients(a={"ok": 9, "rejected": count}).run(2, n1=IDLE).clients(a=HEALTHY).run(
+            12, n1=SERVING
+        )
     load.clients(a={"rejected": 1}).run(1, n1=REJECTING)
     assert [line.partition(" of ")[0] for line in headlines(load)] == [
         "FAILING  since TIME: 1",
-        *(f"TIME for 2s: {count}" for count in ("60", "40", "1,000")),
+        *(f"TIME for 2s: {count}" for count in ("1,000", "60", "40")),
     ]
-    assert headlines(load, lines_max=2)[1] == "3 more incidents since TIME: 1,100 requests failed"
+    assert headlines(load, lines_max=2)[1] == "3 more since TIME: 1,100 requests failed"
 
 
 def test_errors_that_the_clients_retry_raise_no_alarm() -> None:
     load = benchmarked().run(4, n1=SERVING, n2=REJECTING)
     assert headlines(load) == [
-        "since TIME: none of 500 requests failed",
+        "since TIME: none of 400 requests failed",
         errors("1,200", "n2"),
     ]
     assert len(headlines(load, lines_max=1)) == 1
@@ -178,9 +182,22 @@ def test_rejections_are_an_alarm_only_if_nothing_succeeds() -> None:
 
 def test_a_time_without_responses_has_an_unknown_cost() -> None:
     load = ScriptedLoad().run(5, n1=SERVING).operator("killed", *NAMES).run(28)
-    assert headlines(load) == ["DOWN  no node has responded for 28s", f"TIME for 10s: {UNMEASURED}"]
+    outage = f"no node was running for 28s; {UNMEASURED}  (killed n1,n2,n3)"
+    assert headlines(load) == ["DOWN  no node has responded for 28s", f"since TIME: {outage}"]
     load.operator("started", *NAMES).run(11, n1=SERVING)
-    assert headlines(load) == [f"TIME for 28s: {UNMEASURED}"]
+    assert headlines(load) == [f"TIME for 28s: {outage}"]
+
+
+@pytest.mark.parametrize("has_standing_fault", [False, True])
+def test_an_outage_without_load_leads_a_few_failures(has_standing_fault: bool) -> None:
+    load = benchmarked().operator("paused", *["n3"] * has_standing_fault)
+    load.clients(a={"ok": 97, "rejected": 3, "is_last": True}).run(1, n1=SERVING)
+    load.clients().run(15, n1=IDLE).operator(
+        "killed", "n1", "n2", *["n3"] * (not has_standing_fault)
+    )
+    load.run(12).operator("started", "n1", "n2").run(5, n1=IDLE)
+    worst, other = headlines(load)
+    assert "no node was running for 12s" in worst and "3 of 100 requests failed" in other
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,134 @@
+"""The impact of an incident and of each of its phases, on the clients and on the nodes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from kvctl.analysis.timeline.failure_periods import Span, covered_ms
+from kvctl.analysis.timeline.incident_cost import (
+    UNMEASURED_MS_MIN,
+    Cost,
+    CostMeter,
+    Samples,
+    describe_cost,
+)
+from kvctl.analysis.timeline.incidents import Incident
+from kvctl.analysis.timeline.phases import Phase, find_phases
+from kvctl.text.node_names import format_names, sort_names
+from kvctl.text.plural import pluralize
+
+NOTABLE_MS = 500
+"""The shortest outage that is worth stating, because durations are shown in whole seconds."""
+SAME_OUTAGE_MS = 1500
+"""Nodes that were marked down for nearly the same time share a clause."""
+
+
+class Impact(NamedTuple):
+    """What happened to the clients and the nodes during a span of time."""
+
+    span: Span
+    cost: Cost | None
+    """None if no client reported on any part of the span."""
+    marked_down_ms: Mapping[str, int]
+    """For how long any running peer had each node marked down."""
+    blackout_ms: int
+    """For how long every node was stopped, dead or paused."""
+
+    @property
+    def lost_ms(self) -> float:
+        """The longest outage, or the failed requests' share of the time if that is more."""
+        if (cost := self.cost) is None:
+            return self.blackout_ms
+        failed_ms = cost.failed / max(1, cost.requests) * max(1, self.span.duration_ms)
+        return max(self.blackout_ms, failed_ms, cost.no_write_ms or 0, cost.no_read_ms or 0)
+
+    @property
+    def severity(self) -> tuple[float, ...]:
+        """A sort key, in which the service that was lost counts before any lesser cost."""
+        cost = self.cost
+        lesser = (cost.stale or 0, cost.slow_ms + cost.waited_ms) if cost else (0, 0)
+        marked_down_ms = max(self.marked_down_ms.values(), default=0)
+        return self.lost_ms, *lesser, marked_down_ms if marked_down_ms >= NOTABLE_MS else 0
+
+    @property
+    def is_harmless(self) -> bool:
+        """Whether none of the known figures shows any harm."""
+        return not any(self.severity)
+
+    def describe(self) -> str:
+        """Describe all of it in brief, worst first. The caller must escape the result."""
+        requests = describe_cost(self.cost, is_brief=True) if self.cost else "cost unknown"
+        is_measured = self.cost is not None and self.cost.unmeasured_ms < UNMEASURED_MS_MIN
+        outage = self._describe_unserved() if is_measured else self.describe_outage()
+        stale, marked_down = self.describe_stale_reads(), self.describe_marked_down()
+        return "; ".join((*outage, requests, *stale, *marked_down))
+
+    def describe_outage(self) -> Iterator[str]:
+        """Yield a clause for each time during which some service was unavailable, worst first."""
+        if self.blackout_ms >= NOTABLE_MS:
+            yield f"no node was running for {_length(self.blackout_ms)}"
+        yield from self._describe_unserved()
+
+    def _describe_unserved(self) -> Iterator[str]:
+        if self.cost is None:
+            return
+        durations_ms = {"write": self.cost.no_write_ms, "read": self.cost.no_read_ms}
+        lengths = {
+            noun: _length(duration_ms)
+            for noun, duration_ms in durations_ms.items()
+            if duration_ms and duration_ms >= NOTABLE_MS
+        }
+        if len(lengths) == 2 and lengths["write"] == lengths["read"]:
+            lengths = {"request": lengths["write"]}
+        for noun, length in lengths.items():
+            yield f"no {noun} succeeded for {length}"
+
+    def describe_stale_reads(self) -> Iterator[str]:
+        if self.cost and self.cost.stale:
+            yield pluralize(self.cost.stale, "stale read")
+
+    def describe_marked_down(self) -> Iterator[str]:
+        """Yield clauses such as `n2,n3 were marked down for 9s`, which the caller must escape."""
+        remaining = dict(self.marked_down_ms)
+        while (longest_ms := max(remaining.values(), default=0)) >= NOTABLE_MS:
+            group = {name: ms for name, ms in remaining.items() if longest_ms - ms < SAME_OUTAGE_MS}
+            remaining = {name: ms for name, ms in remaining.items() if name not in group}
+            is_same = len(set(map(_length, group.values()))) == 1
+            length = ("" if is_same else "up to ") + _length(longest_ms)
+            verb = "was" if len(group) == 1 else "were"
+            yield f"{format_names(group)} {verb} marked down for {length}"
+
+
+class Impacts(NamedTuple):
+    """The impact of an incident, as a whole and by phase."""
+
+    total: Impact
+    phases: Sequence[tuple[Phase, Impact]]
+
+
+def measure_impacts(incident: Incident) -> Impacts:
+    meter, phases = CostMeter(incident), find_phases(incident)
+    verdicts: defaultdict[str, list[Span]] = defaultdict(list)
+    for suspicion in incident.suspicions:
+        if suspicion.is_down:
+            verdicts[suspicion.subject].append(suspicion.span)
+
+    def measure(span: Span, samples: Samples, parts: Sequence[Phase]) -> Impact:
+        marked_down_ms = {
+            name: duration_ms
+            for name in sort_names(verdicts)
+            if (duration_ms := covered_ms(verdict.within(span) for verdict in verdicts[name]))
+        }
+        blackout_ms = sum(part.span.duration_ms for part in parts if part.is_blackout)
+        return Impact(span, meter.cost(span, samples), marked_down_ms, blackout_ms)
+
+    return Impacts(
+        measure(incident.span, incident.samples, phases),
+        [(phase, measure(phase.span, phase.samples, [phase])) for phase in phases],
+    )
+
+
+def _length(duration_ms: int) -> str:
+    return Span(0, duration_ms).length
