@@ -107,6 +107,8 @@ def watch(
         )
     if exact and not prefix:
         raise InvalidRequestError("--exact requires a key", hint="use `kvctl watch KEY --exact`")
+    if limit and for_ is None:
+        _warn_about_timeout(run)
     start = None if after is None else parse_position(after)
     directory, config = run.builtin().open()
     if not exact:
@@ -135,6 +137,14 @@ def watch(
         raise WaitTimeoutError(
             f"timed out after {for_:g}s with {count} of {pluralize(limit, 'change')}",
             hint="increase --for to wait longer",
+        )
+
+
+def _warn_about_timeout(run: Invocation) -> None:
+    if timeouts := run.raw_values("timeout"):
+        run.out.warn(
+            "--timeout applies only to each read, so the watch may wait indefinitely",
+            f"use `--for {timeouts[-1]}` to limit the wait",
         )
 
 

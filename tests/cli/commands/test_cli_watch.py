@@ -339,3 +339,22 @@ def test_an_event_waits_until_every_log_has_been_read_again(cluster: EventLogClu
     assert not list(feed.poll())
     cluster.append_events("n1", 2)
     assert drain(feed) == ["n1:2", "n2:2"]
+
+
+@pytest.mark.parametrize(
+    ("options", "warns"),
+    [
+        ("--limit 1 --timeout 1s", True),
+        ("--limit 1 --timeout 1s --for 1m", False),
+        ("--limit 1", False),
+        ("--timeout 1s", False),
+    ],
+)
+def test_a_timeout_that_does_not_limit_the_wait_is_explained_first(
+    kvctl, shop, monkeypatch: pytest.MonkeyPatch, options: str, warns: bool
+) -> None:
+    monkeypatch.setattr(
+        "kvctl.cli.commands.watch.notify_nodes", Mock(side_effect=KeyboardInterrupt)
+    )
+    result = kvctl("watch", "k", *options.split())
+    assert (result.code, "--for 1s" in result.stderr) == (130, warns)
