@@ -58,6 +58,7 @@ COLUMNS = (
 TYPED_COLUMNS = (*COLUMNS[:-1], Column("TYPE", 8, max_width=16), COLUMNS[-1])
 """The columns of a page that has a counter, a set or a linearizable key."""
 _PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "
+_TOO_MANY_KEYS = "too many keys, so any page may omit some"
 _Result = TypeVar("_Result")
 
 
@@ -65,7 +66,6 @@ class BrowserPosition(NamedTuple):
     """The place at which the user left the browser to inspect `key`."""
 
     prefix: str
-    page_number: int
     key: str
     is_open: bool
     """Whether the key's details were shown instead of the list."""
@@ -204,9 +204,13 @@ class KeyBrowser(Dialog[BrowserPosition]):
         title = Text.assemble(
             (f"prefix '{abbreviate(self._prefix)}'" if self._prefix else "all keys", "bold")
         )
-        if (page := self._page) is not None:
-            position = f"page {page.number + 1}{' (last)' if page.is_last else ''}"
-            title.append(f"  {position}, {pluralize(len(page.entries), 'key')} in token order", DIM)
+        if (page := self._page) is not None and (listing := self._listing) is not None:
+            title.append(f"  page {page.number + 1} of {page.page_count}, ", DIM)
+            keys = pluralize(len(listing), "key")
+            if listing.is_truncated:
+                title.append(f"only {keys} listed", WARN)
+            else:
+                title.append(keys, DIM)
         return title
 
     def _report(self, message: str = "", style: str = "", hint: str = "") -> None:
@@ -262,8 +266,11 @@ class KeyBrowser(Dialog[BrowserPosition]):
             self._report()
             return
         before = self._page
-        self._page = await self._call(self._listing.page, before.number + by if before else 0)
+        self._page = self._listing.page(before.number + by if before else 0)
         self._report(self._page.warning or "", WARN)
+        if self._listing.is_truncated:
+            message = "; ".join(filter(None, (_TOO_MANY_KEYS, self._page.warning)))
+            self._report(message, WARN, "press / for a longer prefix")
         if "*" in self._prefix and not self._page.entries:
             literal = abbreviate(self._prefix.partition("*")[0])
             hint = f"press / and enter '{literal}'" if literal else "press / and clear the prefix"
@@ -273,15 +280,9 @@ class KeyBrowser(Dialog[BrowserPosition]):
             self._table.move_to(self._page.entries[0].key)
 
     async def _return_to(self, position: BrowserPosition) -> None:
-        """Select a key again. New keys may have pushed it onto the next page."""
         await self._rescan()
-        assert self._page is not None
-        while not self._page.is_last and self._page.number <= position.page_number:
-            if any(entry.key == position.key for entry in self._page.entries):
-                break
-            await self._turn(1)
-        if not any(entry.key == position.key for entry in self._page.entries):
-            await self._turn(position.page_number - self._page.number)
+        assert self._listing is not None
+        self._page = self._listing.page_of(position.key)
         self._redraw()
         self._table.move_to(position.key)
         if position.is_open:
@@ -295,9 +296,9 @@ class KeyBrowser(Dialog[BrowserPosition]):
         self._report()
 
     def _update_row(self, result: GetResult) -> None:
-        if self._listing is not None and self._page is not None:
-            self._listing.update(KeyEntry.from_result(result), self._page.number)
-            self._page = self._listing.page(self._page.number)
+        if self._listing is not None and result.text.startswith(self._listing.prefix):
+            self._listing.update(KeyEntry.from_result(result))
+            self._page = self._listing.page_of(result.text)
 
     async def _current_versions(self, key: str) -> GetResult:
         """Return the versions of `key`.
@@ -412,8 +413,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
 
     async def _inspect(self, key: str) -> None:
         """Close the browser, which would cover the key's page."""
-        page_number = self._page.number if self._page else 0
-        self.dismiss(BrowserPosition(self._prefix, page_number, key, self._details is not None))
+        self.dismiss(BrowserPosition(self._prefix, key, self._details is not None))
 
     def action_reload(self) -> None:
         if self._details is None:

@@ -1,17 +1,18 @@
 """The key browser's requests. Every method may block or raise `StoreError`.
 
-A listing keeps one lazy scan open and takes a page from it at a time, so the cost of a page does
-not depend on its position or on the number of keys. Visited pages are cached for paging back.
+A scan returns keys in token order, so a listing must read them all before it can show its first
+page. It stops at a limit, which keeps the browser responsive however large the store is.
 """
 
 from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator
+from bisect import bisect_left
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
 from functools import cached_property
-from itertools import islice
+from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.analysis.keys.key_log import mentions_key
@@ -29,8 +30,11 @@ from kvctl_node.errors import ConditionFailedError, StoreError
 from kvctl_node.protocol.events import NodeEvent
 
 PAGE_KEYS = 100
+LISTED_KEYS_MAX = 20_000
+LISTED_BYTES_MAX = 64 * 1024 * 1024
 PREVIEW_BYTES = 200
 NO_TTL = "none"
+_BY_KEY = attrgetter("key")
 
 
 def parse_ttl_field(text: str) -> float | None:
@@ -91,8 +95,8 @@ class KeyPage(NamedTuple):
 
     number: int
     """The page's position, starting at 0."""
+    page_count: int
     entries: tuple[KeyEntry, ...]
-    is_last: bool
     warning: str | None = None
     """Why keys may be missing from the listing."""
 
@@ -109,42 +113,47 @@ class KeyDetails(NamedTuple):
 
 
 class KeyListing:
-    """The keys that start with one prefix, in token order."""
+    """The keys that start with one prefix, or as many of them as the limits allow, in key order."""
 
-    def __init__(self, prefix: str, results: Iterator[GetResult], gaps: ScanGaps | None) -> None:
+    def __init__(self, prefix: str, results: Iterable[GetResult], gaps: ScanGaps | None) -> None:
         self.prefix = prefix
-        self._entries = map(KeyEntry.from_result, results)
+        self.is_truncated = False
+        """Whether the scan was ended early. The omitted keys can be anywhere in the order."""
         self._gaps = gaps
-        self._pages: list[dict[str, KeyEntry]] = []
-        self._next: list[KeyEntry] = []
-        """The first entry of the next page, which is read ahead to detect the last page."""
-        self._has_failed = False
+        self._entries: list[KeyEntry] = []
+        bytes_read = 0
+        for entry in map(KeyEntry.from_result, results):
+            if len(self._entries) == LISTED_KEYS_MAX or (
+                bytes_read > LISTED_BYTES_MAX and len(self._entries) >= PAGE_KEYS
+            ):
+                self.is_truncated = True
+                break
+            self._entries.append(entry)
+            bytes_read += entry.size
+        self._entries.sort(key=_BY_KEY)
+
+    def __len__(self) -> int:
+        return len(self._entries)
 
     def page(self, number: int) -> KeyPage:
-        """Return a visited page or the one after them. Past the end, return the last page."""
-        if number >= len(self._pages) and (self._next or not self._pages):
-            self._fetch_page()
-        number = min(max(number, 0), len(self._pages) - 1)
-        is_last = number == len(self._pages) - 1 and not self._next
+        """Return a page, or the nearest one that exists."""
+        count = max(1, math.ceil(len(self) / PAGE_KEYS))
+        number = min(max(number, 0), count - 1)
+        entries = self._entries[number * PAGE_KEYS : (number + 1) * PAGE_KEYS]
         warning = f"the list may be incomplete: {self._gaps}" if self._gaps else None
-        return KeyPage(number, tuple(self._pages[number].values()), is_last, warning)
+        return KeyPage(number, count, tuple(entries), warning)
 
-    def _fetch_page(self) -> None:
-        if self._has_failed:  # A failed iterator would look like the end of the keys.
-            raise KvctlError("the scan was interrupted", hint="press r to restart the scan")
-        self._has_failed = True
-        entries = [*self._next, *islice(self._entries, PAGE_KEYS + 1 - len(self._next))]
-        self._has_failed = False
-        self._pages.append({entry.key: entry for entry in entries[:PAGE_KEYS]})
-        self._next = entries[PAGE_KEYS:]
+    def page_of(self, key: str) -> KeyPage:
+        """Return the page that has a key, or would have it."""
+        return self.page(bisect_left(self._entries, key, key=_BY_KEY) // PAGE_KEYS)
 
-    def update(self, entry: KeyEntry, number: int) -> None:
-        """Replace a key's cached row, or add a new key to the top of page `number`."""
-        pages = [page for page in self._pages if entry.key in page]
-        for page in pages:
-            page[entry.key] = entry
-        if not pages and self._pages and entry.versions and entry.key.startswith(self.prefix):
-            self._pages[number] = {entry.key: entry, **self._pages[number]}
+    def update(self, entry: KeyEntry) -> None:
+        """Replace a key's row, or insert one for a new key. The key must have the prefix."""
+        index = bisect_left(self._entries, entry.key, key=_BY_KEY)
+        if index < len(self) and self._entries[index].key == entry.key:
+            self._entries[index] = entry
+        elif entry.versions:
+            self._entries.insert(index, entry)
 
 
 class KeyStore:
@@ -169,7 +178,7 @@ class KeyStore:
         self._resources.close()
 
     def list_keys(self, prefix: str) -> KeyListing:
-        """Start a scan, which skips the ranges without a read quorum if the engine allows it."""
+        """Scan a prefix, and skip the ranges without a read quorum if the engine allows it."""
         gaps = ScanGaps() if self._supports(Capability.PARTIAL_SCANS) else None
         return KeyListing(prefix, self._client.scan(prefix.encode(), gaps=gaps), gaps)
 

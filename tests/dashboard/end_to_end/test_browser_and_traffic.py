@@ -11,16 +11,15 @@ from typing import Any
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.client import Client, GetResult
+from kvctl.client import Client
 from kvctl.cluster.env_vars import cluster_environment
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.key_browser import requests
-from kvctl.dashboard.key_browser.requests import PAGE_KEYS, KeyListing
+from kvctl.dashboard.key_browser.requests import PAGE_KEYS, KeyEntry, KeyListing
 from kvctl.dashboard.traffic import generator
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
-from kvctl_node.errors import StoreError, UnavailableError
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_app
 from tests.dashboard.scripted_feed import ScriptedFeed
 
@@ -64,24 +63,31 @@ async def press_until(dashboard: Dashboard, keys: str, expected: str) -> None:
 # ---------------------------------------------------------------- key browser
 
 
-def test_a_page_reads_only_its_own_keys_out_of_a_million() -> None:
-    numbers = iter(range(1_000_000))
-    listing = KeyListing("", (GetResult(b"%d" % n, b"", cluster_id="") for n in numbers), None)
-    pages = [listing.page(number) for number in (0, 1, 2, 1, 0, -1)]
-    assert [int(page.entries[0].key) // PAGE_KEYS for page in pages] == [0, 1, 2, 1, 0, 0]
-    assert next(numbers) == 3 * PAGE_KEYS + 1
+def test_a_listing_is_sorted_across_its_pages(client: Client) -> None:
+    keys = [f"sorted/{number}" for number in range(2 * PAGE_KEYS)]
+    with client.batch() as batch:
+        for key in keys:
+            batch.put(key, "v")
+    listing = KeyListing("sorted/", client.scan("sorted/"), None)
+    assert (listing.page(9).number, listing.page(-1).number) == (1, 0)
+    for key, versions in (("sorted/5", 0), ("sorted/5x", 1), ("sorted/absent", 0)):
+        listing.update(KeyEntry(key, versions, 0, "", None))
+    listed = [entry.key for number in range(3) for entry in listing.page(number).entries]
+    assert listed == sorted([*keys, "sorted/5x"])
+    assert all(key in [entry.key for entry in listing.page_of(key).entries] for key in listed)
 
 
-def test_a_failed_scan_is_not_mistaken_for_the_last_page() -> None:
-    def results() -> Iterator[GetResult]:
-        yield from (GetResult(b"%d" % n, b"", cluster_id="") for n in range(PAGE_KEYS + 5))
-        raise UnavailableError("no quorum")
-
-    listing = KeyListing("", results(), None)
-    assert not listing.page(0).is_last
-    for message in ("no quorum", "interrupted"):
-        with pytest.raises(StoreError, match=message):
-            listing.page(1)
+@pytest.mark.parametrize(
+    ("keys_max", "bytes_max", "listed"), [(150, 1500, 150), (149, 1500, 149), (150, 0, PAGE_KEYS)]
+)
+def test_a_listing_stops_at_its_limits_and_says_so(
+    client: Client, monkeypatch: pytest.MonkeyPatch, keys_max: int, bytes_max: int, listed: int
+) -> None:
+    monkeypatch.setattr(requests, "LISTED_KEYS_MAX", keys_max)
+    monkeypatch.setattr(requests, "LISTED_BYTES_MAX", bytes_max)
+    client.put("limits", "ten bytes.")
+    listing = KeyListing("", [client.get("limits")] * 150, None)
+    assert (len(listing), listing.is_truncated) == (listed, listed < 150)
 
 
 def test_keys_are_listed_by_prefix_and_paged(cluster: Cluster, client: Client) -> None:
@@ -91,17 +97,17 @@ def test_keys_are_listed_by_prefix_and_paged(cluster: Cluster, client: Client) -
         batch.put("other", "value")
 
     async def scenario(dashboard: Dashboard) -> None:
-        await press_until(dashboard, "b slash u slash enter", "'u/'  page 1, 100 keys")
+        await press_until(dashboard, "b slash u slash enter", "'u/'  page 1 of 2, 107 keys")
         assert r"[b]\x1b" in dashboard.text
-        await press_until(dashboard, "right right", "page 2 (last), 7 keys")
+        await press_until(dashboard, "right right", "page 2 of 2")
         await dashboard.press("down", "down")
         selected = dashboard.app.screen.query_one(FixedTable).cursor_key
         await dashboard.press("I")
         await dashboard.until(lambda: dashboard.app.page.NAME == "key")
         assert dashboard.app.page.key == selected
-        await press_until(dashboard, "escape", "'u/'  page 2 (last), 7 keys")
+        await press_until(dashboard, "escape", "'u/'  page 2 of 2")
         assert dashboard.app.screen.query_one(FixedTable).cursor_key == selected
-        await press_until(dashboard, "left", "page 1, 100 keys")
+        await press_until(dashboard, "left", "page 1 of 2")
         for key in ("p", "e", "D"):
             await press_until(dashboard, key, "this dashboard is read-only")
             assert len(dashboard.app.screen_stack) == 2
@@ -176,7 +182,7 @@ def test_a_wildcard_is_explained_and_a_long_value_is_copied_whole(
     client.put("long:1", value)
 
     async def scenario(dashboard: Dashboard) -> None:
-        await press_until(dashboard, "b", "in token order")
+        await press_until(dashboard, "b", "page 1 of")
         await press_until(dashboard, "slash l o n g asterisk enter", "wildcards are not supported")
         await press_until(dashboard, "slash l o n g enter", "long:1")
         table = dashboard.app.screen.query_one(FixedTable)
