@@ -241,6 +241,12 @@ class KeyDocument(Document):
     key: str
 
 
+class CountDocument(Document):
+    """The output of `kvctl scan --count`."""
+
+    count: int
+
+
 class ConflictDocument(Document):
     """One line of `kvctl conflicts`."""
 

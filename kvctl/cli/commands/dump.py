@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Annotated, Literal, cast
 
@@ -14,7 +14,7 @@ from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target
 from kvctl.cli.registration import command
 from kvctl.cli.target_client import connect
 from kvctl.client.batch_protocols import KeyRecord
-from kvctl.client.scans import pages_of
+from kvctl.client.scans import pages_of, sorted_pages
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
@@ -27,9 +27,6 @@ from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.extensions.targets.client_adapter import StoreClient
-
-_SORTED_PAGE_RECORDS = 32
-"""The number of records that `dump --sort` writes at once."""
 
 _FILE_NAME = r"\.\.?/.*|.*\.(jsonl?|ndjson|[ct]sv|tab|txt|[gx]z|bz2|zst|zip|out|dump|bak)"
 
@@ -87,7 +84,7 @@ def dump(
             run.out.content(csv_dump.header_row())
         pages = chain(first, pages)
         if sort:
-            pages = _sorted_by_key(pages)
+            pages = sorted_pages(pages)
         for page in pages:
             with run.out.batched():
                 for result in page:
@@ -123,12 +120,6 @@ def _require_one_database(key_counts: dict[str, int]) -> None:
             hint="dump one database at a time, with its number after the port, as in HOST:PORT/0 "
             f"or HOST:PORT/{next(iter(key_counts))}",
         )
-
-
-def _sorted_by_key(pages: Iterable[Sequence[KeyRecord]]) -> Iterator[Sequence[KeyRecord]]:
-    records = sorted(chain.from_iterable(pages), key=lambda record: record.key)
-    for first in range(0, len(records), _SORTED_PAGE_RECORDS):
-        yield records[first : first + _SORTED_PAGE_RECORDS]
 
 
 def _require_empty_source(run: Invocation, prefix: bytes, store: StoreClient | None) -> None:

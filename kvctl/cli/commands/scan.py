@@ -10,9 +10,10 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import format_content
 from kvctl.client.results import GetResult, plain_value
-from kvctl.client.scans import pages_of
+from kvctl.client.scans import pages_of, sorted_pages
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
+from kvctl.schemas.data import CountDocument
 from kvctl.terminal.output import Output, escape_line
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
@@ -30,6 +31,8 @@ def scan(
     null: Annotated[
         bool, "-0", "--null", "Print only keys, unescaped and terminated by NUL, for `xargs -0`."
     ] = False,
+    sort: Annotated[bool, "List keys in byte order, after reading all of them."] = False,
+    count: Annotated[bool, "Print only the number of keys."] = False,
     limit: Limit = None,
     partial: Partial = False,
     r: ReadQuorum = None,
@@ -38,37 +41,46 @@ def scan(
 ) -> ExitCode:
     """List keys and values, optionally by prefix.
 
-    Keys are listed in token order; pipe the output to `sort` for alphabetical order. Results are
-    streamed, so memory use stays bounded. Deleted keys are omitted. Keys that have siblings
-    (conflicting versions) are listed without a value. If there are any such keys, the exit code is
-    6. A set is shown as {a, b}. Use -o jsonl to get each key's type and revision, and a set's exact
-    elements.
+    Keys are streamed in token order, so memory use stays bounded. --sort holds the listing in
+    memory instead, or with --limit, only the first N keys of the sorted listing.
+
+    Deleted keys are omitted. Keys that have siblings (conflicting versions) are listed without a
+    value, and make the exit code 6 unless you ask only for keys or their number. A set is shown as
+    {a, b}. Use -o jsonl to get each key's type and revision, and a set's exact elements.
 
     Backslashes, control characters and invalid UTF-8 are escaped, even in a pipe, so use -0 to pass
     keys to another command. A key that contains NUL is then skipped, and the exit code is 1.
 
     Examples:
       kvctl scan user:                   one key<TAB>value line per key
-      kvctl scan --keys-only | wc -l
+      kvctl scan user: --sort --limit 10
+      kvctl scan --count
       kvctl scan tmp: -0 | xargs -0 -r kvctl get --with-key --
       kvctl scan --partial               list what is reachable during an outage
       kvctl scan user: -o jsonl | jq -r .key
     """
-    if null and run.out.is_json:
-        raise InvalidRequestError(f"-0 and -o {run.out.format} cannot be used together")
-    keys_only = keys_only or null
+    if null and (count or run.out.is_json):
+        other = "--count" if count else f"-o {run.out.format}"
+        raise InvalidRequestError(f"-0 and {other} cannot be used together")
+    keys_only, sort = keys_only or null or count, sort and not count
     found = 0
     listing = _Listing(run.out, keys_only=keys_only)
     show = listing.show_raw_key if null else listing.show
     with run.connect(at, r=r) as client, reporting_gaps(run, partial=partial) as gaps:
-        results = client.scan(prefix, keys_only=keys_only, limit=limit, r=r, via=via, gaps=gaps)
-        for page in pages_of(results):
+        results = client.scan(
+            prefix, keys_only=keys_only, limit=None if sort else limit, r=r, via=via, gaps=gaps
+        )
+        for page in sorted_pages(pages_of(results), limit) if sort else pages_of(results):
             found += len(page)
-            with run.out.batched():
-                for result in page:
-                    show(result)
+            if not count:
+                with run.out.batched():
+                    for result in page:
+                        show(result)
     if not found:
         run.reject_pattern("scan", prefix)
+    if count:
+        _print_count(run.out, found)
+        return ExitCode.DONE
     run.out.end_items()
     run.out.note_truncated()
     if not found:
@@ -83,6 +95,15 @@ def scan(
             hint=f"run `{run.suggest('conflicts', *operands)}` to list the versions",
         )
     return ExitCode.NO if listing.skipped else ExitCode.DONE
+
+
+def _print_count(out: Output, count: int) -> None:
+    document = CountDocument(count=count)
+    out.record(lambda: document)
+    if out.is_json:
+        out.json_line(document)
+    else:
+        out.line(str(count))
 
 
 class _Listing:

@@ -159,6 +159,8 @@ def _scan_rows() -> Iterator[Row]:
     yield _requests("scan user:", "-r --via --limit --partial", "client.scan")
     yield row("scan user:1", "--keys-only", called("client.scan", keys_only=True), prints("1\n"))
     yield row("scan user:1", "--null", prints("user:1\0"))
+    yield row("scan user:1", "--count", called("client.scan", keys_only=True), prints("1\n"))
+    yield row("scan user: --limit 1", "--sort", called("client.scan", limit=None))
     yield _connects("scan user:")
 
     flags = "--via --limit --partial"

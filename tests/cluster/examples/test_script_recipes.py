@@ -15,7 +15,6 @@ from pathlib import Path
 import pytest
 
 from kvctl import Cluster
-from kvctl.terminal.output import escape_line
 from tests.cluster.examples.__main__ import PAGES
 from tests.cluster.examples.shown_commands import Reader
 from tests.dashboard.search.sample_keys import SAMPLES, SampleKey, write_sample
@@ -197,20 +196,6 @@ def test_files_are_fetched_and_stored_again(script, sample):
 
 
 @pytest.mark.long
-def test_list_sorted(script):
-    for samples, expected_code in ((UNAMBIGUOUS, 0), (CONFLICTING, 6)):
-        script.write(*samples)
-        code, output = script("list_sorted", script.prefix)
-        keys = sorted(
-            escape_line((script.prefix + key).encode()).encode() for key in script.stored()
-        )
-        assert (code, [line.split(b"\t")[0] for line in output.splitlines()]) == (
-            expected_code,
-            keys,
-        )
-
-
-@pytest.mark.long
 def test_delete_matching(script):
     script.write(*EVERY_KIND)
     before = script.stored()
@@ -334,7 +319,6 @@ def test_every_recipe_fails_without_a_quorum_and_changes_nothing(script, cluster
         "get_or": (key, "default"),
         "wait_for": (key, "300ms"),
         "wait_for_value": (key, "{}", "300ms"),
-        "list_sorted": (prefix,),
         "delete_matching": (prefix, "."),
         "count_each": (prefix + "hits",),
         "store_files": (".", prefix),

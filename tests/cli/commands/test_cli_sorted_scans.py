@@ -1,0 +1,77 @@
+"""Tests of `kvctl scan --sort` and `--count`."""
+
+from __future__ import annotations
+
+import weakref
+from types import SimpleNamespace
+
+import pytest
+
+from kvctl.client import Client, scans
+
+KEYS = ["a", "B", "é", "a\tb", "a b", "\U0001f600", "\uffff", *(f"k{n}" for n in range(40))]
+IN_BYTE_ORDER = sorted(KEYS, key=str.encode)
+
+
+@pytest.fixture
+def filled(simulated, monkeypatch):
+    monkeypatch.setattr(scans, "SCAN_PAGE_KEYS", 5)
+    for key in (*KEYS, "A deleted key"):
+        simulated.client.put(key, "v")
+    simulated.client.delete("A deleted key")
+    return simulated
+
+
+@pytest.mark.parametrize("limit", [None, 1, 35, 1000])
+def test_every_format_has_the_order_of_a_sorted_dump(kvctl, filled, limit):
+    scan = ("scan", "--sort", *(("--limit", str(limit)) if limit else ()))
+    expected = IN_BYTE_ORDER[:limit]
+    assert [line["key"] for line in kvctl("dump", "--sort").lines][:limit] == expected
+    assert [line["key"] for line in kvctl(*scan, "-o", "jsonl").lines] == expected
+    assert kvctl(*scan, "-0").text.split("\0") == [*expected, ""]
+    lines = [kvctl("scan", key, "--sort", "--limit", "1").text for key in expected[:4]]
+    assert kvctl(*scan).text.startswith("".join(lines))
+
+
+def test_a_limit_bounds_the_records_in_memory():
+    class Record(SimpleNamespace):
+        __hash__ = object.__hash__
+
+    alive, sizes = weakref.WeakSet(), []
+
+    def pages():
+        for number in reversed(range(200)):
+            alive.add(record := Record(key=number))
+            sizes.append(len(alive))
+            yield [record]
+
+    [page] = scans.sorted_pages(pages(), 3)
+    assert [record.key for record in page] == [0, 1, 2]
+    assert max(sizes) < 10
+
+
+def test_a_count_includes_conflicts_and_fetches_no_values(kvctl, filled, monkeypatch):
+    filled.write_siblings("cart", b"eggs", b"milk")
+    scan, calls = Client.scan, []
+
+    def record_scan(*arguments, **options):
+        calls.append(options["keys_only"])
+        return scan(*arguments, **options)
+
+    monkeypatch.setattr(Client, "scan", record_scan)
+    assert kvctl("scan", "--count") == (0, b"%d\n" % (len(KEYS) + 1), "")
+    assert kvctl("scan", "k", "--count", "-o", "json").document == {"count": 40}
+    assert kvctl("scan", "k", "--count", "--sort", "--limit", "7").text == "7\n"
+    assert kvctl("scan", "absent", "--count") == (0, b"0\n", "")
+    assert all(calls)
+
+
+@pytest.mark.parametrize("words", [["k*"], ["-0"]])
+def test_a_rejected_count_prints_no_number(kvctl, filled, words):
+    assert kvctl("scan", "--count", *words)[:2] == (2, b"")
+
+
+@pytest.mark.parametrize("option", ["--sort", "--count"])
+def test_a_failed_scan_prints_nothing(kvctl, filled, option):
+    filled.stop("n2", "n3")
+    assert kvctl("scan", option)[:2] == (3, b"")
