@@ -176,6 +176,17 @@ class Command:
 
         Raises `InvalidRequestError` if an argument is missing, unexpected or invalid.
         """
+        self.bind_arguments(words, given)
+        return {
+            param.name: param.parse(given[param.name]) if param.name in given else param.default
+            for param in self.parameters
+        }
+
+    def bind_arguments(self, words: list[str], given: RawValues) -> None:
+        """Add the positional arguments to `given`, without converting them.
+
+        Raises `InvalidRequestError` if an argument is missing or unexpected.
+        """
         remaining = words
         for param in self.parameters:
             if not param.flags and remaining:
@@ -195,10 +206,6 @@ class Command:
             if param.is_required and param.name not in given:
                 missing = f"missing {'option' if param.flags else 'argument'} {param}"
                 raise InvalidRequestError(missing, hint=self._example_hint())
-        return {
-            param.name: param.parse(given[param.name]) if param.name in given else param.default
-            for param in self.parameters
-        }
 
     def _example_hint(self) -> str:
         """Return a hint with the first example in the command's help."""

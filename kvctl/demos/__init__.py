@@ -6,6 +6,10 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `cli`: those two commands.
 * `scenario`: the file format and its validation.
 * `step`: the fields of one step.
+* `step_rules`: validation of those fields.
+* `command_rules`: validation of a step's command line by the command's own parser.
+* `mistakes`: collects the mistakes in a file, and finds their lines.
+* `lenient_decoding`: decodes a file in spite of its wrong fields.
 * `workload_rules`: validation of the steps that start, sample and finish workloads.
 * `step_commands`: whether a command injects a fault, runs a program or never exits.
 * `shell_syntax`: finds shell operators, which have no effect in a step.

@@ -65,7 +65,6 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
                 "check has an empty `claim`",
                 hint="describe what the check verifies in one sentence",
             )
-        name, expected = self.comparison
         if isinstance(self.exceeds, str) and not (
             self.exceeds[:1] == "$" and NAME.match(self.exceeds[1:])
         ):
@@ -73,8 +72,13 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
                 f"`exceeds` must be a number or a variable, not {self.exceeds!r}",
                 hint='write it as in `exceeds = 3` or `exceeds = "$first"`',
             )
-        for selector in (self.value, expected) if name == "less_than" else (self.value,):
+        for selector in self.selectors():
             validate_selector(selector.replace("$", ""))
+
+    def selectors(self) -> list[str]:
+        """Return the check's selectors. Raises `ConfigError` unless it has one comparison."""
+        name, expected = self.comparison
+        return [self.value, expected] if name == "less_than" else [self.value]
 
     def templates(self) -> list[str]:
         """Return every string in the check that can contain variables."""

@@ -13,6 +13,7 @@ from typing import Annotated
 import msgspec
 
 from kvctl.cli.context import Invocation
+from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
 from kvctl.demos.cluster_fixture import Timing
 from kvctl.demos.library import (
@@ -23,17 +24,25 @@ from kvctl.demos.library import (
     scenario_text,
     write_exercises,
 )
+from kvctl.demos.mistakes import MISTAKES_MAX
 from kvctl.demos.play import run_scenario, run_scenario_in_lab
-from kvctl.demos.scenario import Scenario, load_scenario
+from kvctl.demos.scenario import Scenario, ScenarioError, check_scenario_file, load_scenario
 from kvctl.errors import ExitCode
+from kvctl.schemas.demos import ScenarioCheck
 from kvctl.terminal.output import Table
 from kvctl.terminal.streams import ReaderGoneError
 from kvctl.terminal.tty import check_terminal
-from kvctl.text.escaping import shell_join
+from kvctl.text.escaping import escape_unprintable, shell_join
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
 ByStep = Annotated[bool, "Pause before each step until you press Enter."]
+FromStep = Annotated[
+    int | None,
+    "STEP",
+    "Number of the first step to present. The earlier ones run without narration or prompts.",
+    Between(1),
+]
 InLab = Annotated[
     bool, "Run on a simulated cluster in `kvctl lab`, where you can inspect every message."
 ]
@@ -59,6 +68,7 @@ def demo(
     ] = None,
     *,
     step: ByStep = False,
+    from_: FromStep = None,
     timing: TimingOption = "real",
     dashboard: Annotated[bool, "Run the demo step by step in the dashboard."] = False,
     lab: InLab = False,
@@ -88,7 +98,7 @@ def demo(
       kvctl demo partition -c default    use an existing cluster
     """
     if exercises is not None:
-        if name is not None or any((all_, show, step, dashboard, lab)):
+        if name is not None or any((all_, show, step, from_, dashboard, lab)):
             raise InvalidRequestError(
                 "--exercises cannot be combined with a demo name or the options for running one",
                 hint="run `kvctl demo --exercises DIR` on its own",
@@ -96,14 +106,14 @@ def demo(
         _write_exercises(run, exercises)
         return ExitCode.DONE
     if all_:
-        if show or dashboard or lab or name is not None:
+        if show or from_ or dashboard or lab or name is not None:
             raise InvalidRequestError(
-                "--all cannot be combined with a demo name, --show, --dashboard or --lab",
+                "--all cannot be combined with a demo name, --show, --from, --dashboard or --lab",
                 hint="omit --all to run a single demo",
             )
         return _run_all_demos(run, by_step=step, timing=timing)
     if name is None:
-        if show or step or dashboard or lab:
+        if show or step or from_ or dashboard or lab:
             raise InvalidRequestError(
                 "missing demo name", hint="run `kvctl demo` to list the demos"
             )
@@ -115,7 +125,13 @@ def demo(
             check_terminal()
         scenario = load_bundled_scenario(_demo_name(run, name))
         return _run_scenario(
-            run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab
+            run,
+            scenario,
+            first_step=from_ or 1,
+            by_step=step,
+            timing=timing,
+            on_dashboard=dashboard,
+            in_lab=lab,
         )
     return ExitCode.DONE
 
@@ -125,7 +141,9 @@ def run_file(
     run: Invocation,
     file: Annotated[Path, "FILE", "Scenario file in TOML format."],
     *,
+    check: Annotated[bool, "Report every mistake in the file, without running it."] = False,
     step: ByStep = False,
+    from_: FromStep = None,
     timing: TimingOption = "real",
     dashboard: Annotated[bool, "Run the scenario step by step in the dashboard."] = False,
     lab: InLab = False,
@@ -137,18 +155,45 @@ def run_file(
     inconclusive. See `kvctl help scenarios` for the file format. A scenario can run any program,
     even with --lab, so read it first.
 
+    --check starts nothing, and exits with code 1 if the file has any mistakes.
+
     Examples:
       kvctl demo partition --show > mine.toml
+      kvctl run mine.toml --check
       kvctl run mine.toml --timing fast
-      kvctl run mine.toml --dashboard
+      kvctl run mine.toml --dashboard --from 5
       kvctl run mine.toml -o json | jq -r .verdict
     """
+    if check:
+        return _check_file(run, file)
     scenario = load_scenario(file, runs_cleanup=run.options.cluster is not None)
     if dashboard:
         check_terminal()
     return _run_scenario(
-        run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab
+        run,
+        scenario,
+        first_step=from_ or 1,
+        by_step=step,
+        timing=timing,
+        on_dashboard=dashboard,
+        in_lab=lab,
     )
+
+
+def _check_file(run: Invocation, file: Path) -> ExitCode:
+    scenario, mistakes = check_scenario_file(file, runs_cleanup=True)
+    name = escape_unprintable(str(file))
+    if run.out.is_json:
+        run.out.json_line(msgspec.to_builtins(ScenarioCheck(name, mistakes)))
+    else:
+        for mistake in mistakes:
+            run.report_error(ScenarioError(mistake.describe(name), hint=mistake.hint))
+        count = pluralize(len(mistakes), "mistake")
+        if len(mistakes) == MISTAKES_MAX:
+            count = f"at least {count}"
+        steps = pluralize(len(scenario.steps), "step")
+        run.out.note(f"{name} has {count}" if mistakes else f"{name} has {steps} and no mistakes")
+    return ExitCode.NO if mistakes else ExitCode.DONE
 
 
 def _demo_name(run: Invocation, name: str) -> str:
@@ -205,6 +250,7 @@ def _run_scenario(
     timing: Timing,
     on_dashboard: bool = False,
     in_lab: bool = False,
+    first_step: int = 1,
 ) -> ExitCode:
     cluster = run.options.cluster
     if in_lab and (by_step or on_dashboard or cluster or timing != "real"):
@@ -218,9 +264,15 @@ def _run_scenario(
             "so it cannot use --lab, --dashboard or -c",
             hint="omit those options to run it on temporary clusters",
         )
+    if first_step > len(scenario.steps):
+        raise InvalidRequestError(
+            f"there is no step {first_step} in scenario {scenario.name!r}",
+            hint=f"pass --from a number between 1 and {len(scenario.steps)}",
+        )
+    scenario = scenario.narrated_from(first_step)
     try:
         result = (
-            run_scenario_in_lab(scenario, run.out)
+            run_scenario_in_lab(scenario, run.out, first_step)
             if in_lab
             else run_scenario(
                 scenario,
@@ -230,6 +282,7 @@ def _run_scenario(
                 by_step=by_step,
                 start_timeout_s=run.wait_timeout_s,
                 on_dashboard=on_dashboard,
+                first_step=first_step,
             )
         )
     except ReaderGoneError:  # Stdout was closed before the demo reached a verdict.

@@ -37,8 +37,10 @@ _COLORS = {
 class ConsoleReporter(ScenarioReporter):
     """A reporter that prints a scenario's transcript."""
 
-    def __init__(self, out: Output, *, by_step: bool) -> None:
+    def __init__(self, out: Output, *, by_step: bool, first_step: int = 1) -> None:
+        """Create the reporter. With `by_step`, it waits before each step after `first_step`."""
         self._out = out
+        self._first_step = first_step
         self._by_step = by_step
         columns = layout_width(sys.stdout, default=WIDTH_MAX)
         self._output_width = max(40, columns) - len(_INDENT)
@@ -57,12 +59,12 @@ class ConsoleReporter(ScenarioReporter):
         self._paragraphs("Lines that start with # are commentary, not command output.", "")
 
     def on_step(self, number: int, total: int, narration: str) -> None:
-        if self._by_step and number > 1:
+        if self._by_step and number > self._first_step:
             self._wait_for_enter()
-        self._line("")
         label = f"{f'{number}/{total}':<{len(_INDENT)}}"
         self._pending_label = "" if narration else label
         if narration:
+            self._line("")
             self._paragraphs(narration, label)
 
     def on_command(self, line: str, waits_s: float) -> None:
@@ -74,8 +76,7 @@ class ConsoleReporter(ScenarioReporter):
         self._begin_action(self._style(f"# {description}", bold=True))
 
     def _begin_action(self, styled: str) -> None:
-        if not self._pending_label:
-            self._line("")
+        self._line("")
         self._line(f"{self._pending_label or _INDENT}{styled}")
         self._pending_label = ""
 

@@ -44,9 +44,18 @@ class DashboardReporter(ScenarioReporter):
     """A reporter that writes a scenario's transcript to the dashboard's narration pane."""
 
     def __init__(
-        self, narration: Narration, scenario: Scenario, *, switches_pages: bool = True
+        self,
+        narration: Narration,
+        scenario: Scenario,
+        *,
+        first_step: int = 1,
+        switches_pages: bool = True,
     ) -> None:
-        """Create the reporter. If `switches_pages`, the dashboard shows what each step is about."""
+        """Create the reporter, which does not wait for the user until `first_step` has run.
+
+        If `switches_pages`, the dashboard shows what each step is about.
+        """
+        self._first_step = first_step
         self._narration = narration
         self._scenario = scenario
         self._switches_pages = switches_pages
@@ -56,7 +65,6 @@ class DashboardReporter(ScenarioReporter):
         """Whether the narrated step has named its view, which then applies to all its commands."""
         self._is_output_on_page = False
         """Whether the page shows the current command's table, which the pane would have to cut."""
-        self._page = 0
         self._passed = 0
         """The number of checks that `_passed_line` summarizes."""
         self._passed_line: Text | None = None
@@ -64,14 +72,20 @@ class DashboardReporter(ScenarioReporter):
     def on_step(self, number: int, total: int, narration: str) -> None:
         """Start a new page, unless the step has no narration and continues the previous one.
 
-        The title counts pages, because the viewer sees each as one step.
+        A step that only narrates may ask a question, so the next one waits even on the same page.
         """
-        if narration or number == 1:
-            self._page += 1
-            pages = 1 + sum(bool(step.say) for step in self._scenario.steps[1:])
-            self._narration.next_step(f"{self._scenario.title} (step {self._page} of {pages})")
+        steps = self._scenario.steps
+        if narration or number <= self._first_step:
+            last = number
+            while self._first_step <= last < total and not steps[last].say:
+                last += 1
+            shown = f"step {number}" if last == number else f"steps {number}-{last}"
+            title = f"{self._scenario.title} ({shown} of {total})"
+            self._narration.next_step(title, waits=number > self._first_step)
             self._paragraphs(narration)
             self._is_view_named = False
+        elif steps[number - 2].only_narrates:
+            self._narration.wait_for_reader()
 
     def on_view(self, view: str, node: str) -> None:
         self._is_view_named = True
@@ -139,8 +153,10 @@ class DashboardReporter(ScenarioReporter):
 class PacingReporter(DashboardReporter):
     """A reporter that also holds the lease on slow motion during the steps that ask for it."""
 
-    def __init__(self, narration: Narration, scenario: Scenario, cluster: str) -> None:
-        super().__init__(narration, scenario)
+    def __init__(
+        self, narration: Narration, scenario: Scenario, cluster: str, *, first_step: int = 1
+    ) -> None:
+        super().__init__(narration, scenario, first_step=first_step)
         self._cluster = cluster
         if not is_temporary_home():
             self._shell = ShellCommands(cluster)
@@ -213,10 +229,12 @@ def run_with_app(
         return future.result()
 
 
-def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -> Result:
+def run_on_dashboard(
+    scenario: Scenario, out: Output, fixture: ClusterFixture, first_step: int
+) -> Result:
     """Run a scenario on the dashboard. Raise the same errors as `play.run_scenario`."""
     story = Narration()
-    reporter = PacingReporter(story, scenario, fixture.cluster)
+    reporter = PacingReporter(story, scenario, fixture.cluster, first_step=first_step)
     is_cleaning_up = False
 
     def execute(arguments: Sequence[str], stdin: bytes, timeout_s: float | None) -> CommandResult:

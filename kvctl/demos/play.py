@@ -34,8 +34,11 @@ def run_scenario(
     by_step: bool,
     start_timeout_s: float,
     on_dashboard: bool = False,
+    first_step: int = 1,
 ) -> Result:
     """Run a scenario on the named cluster, or on a temporary one if `cluster` is None.
+
+    The user does not have to press a key until `first_step` has run.
 
     Cluster startup errors and `KeyboardInterrupt` propagate. In every case, including SIGTERM,
     SIGHUP and SIGQUIT, a temporary cluster is removed and an existing one is cleaned up.
@@ -55,7 +58,7 @@ def run_scenario(
         if on_dashboard:
             from kvctl.demos.dashboard_reporter import run_on_dashboard  # noqa: PLC0415 - Textual takes half a second
 
-            return run_on_dashboard(scenario, out, fixture)
+            return run_on_dashboard(scenario, out, fixture, first_step)
         runner = partial(
             ScenarioRunner,
             scenario,
@@ -70,11 +73,12 @@ def run_scenario(
             fixture.description,
             out,
             by_step=by_step,
+            first_step=first_step,
             needs_cleanup=fixture.needs_cleanup,
         )
 
 
-def run_scenario_in_lab(scenario: Scenario, out: Output) -> Result:
+def run_scenario_in_lab(scenario: Scenario, out: Output, first_step: int = 1) -> Result:
     """Run a scenario in the lab UI, or print its transcript if there is no terminal.
 
     Raise `KeyboardInterrupt` if the user quits the UI early.
@@ -85,7 +89,7 @@ def run_scenario_in_lab(scenario: Scenario, out: Output) -> Result:
         check_terminal()
         from kvctl.extensions.lab.demos.reporter import run_in_lab_app  # noqa: PLC0415 - Textual takes half a second
 
-        return run_in_lab_app(scenario)
+        return run_in_lab_app(scenario, first_step)
     description = ["Running in the lab, on a simulated cluster."]
     return _run_on_console(
         scenario, partial(create_lab_runner, create_lab_run(scenario), scenario), description, out
@@ -99,6 +103,7 @@ def _run_on_console(
     out: Output,
     *,
     by_step: bool = False,
+    first_step: int = 1,
     needs_cleanup: bool = False,
 ) -> Result:
     """Run a scenario and print its transcript.
@@ -106,7 +111,7 @@ def _run_on_console(
     JSON output has no transcript, and `-q` prints only the verdict. Set `needs_cleanup` if the
     cluster outlives the scenario.
     """
-    reporter = ConsoleReporter(out, by_step=by_step)
+    reporter = ConsoleReporter(out, by_step=by_step, first_step=first_step)
     is_silent = out.is_json or out.quiet
     runner = make_runner(ScenarioReporter() if is_silent else reporter)
     if not is_silent:

@@ -27,23 +27,23 @@ to an existing cluster.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable
+from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
 import msgspec
 
-from kvctl.cli.app import check_options
-from kvctl.cli.registry import COMMANDS
-from kvctl.demos.shell_syntax import find_shell_operator
-from kvctl.demos.step import SHELL_HINT, Step, lower_first
-from kvctl.demos.step_commands import is_endless
-from kvctl.demos.variables import check_name, check_variables_defined
+from kvctl.demos.command_rules import check_command_line
+from kvctl.demos.lenient_decoding import LenientDecoder, lower_first
+from kvctl.demos.mistakes import Mistakes, Place
+from kvctl.demos.step import Step
+from kvctl.demos.step_rules import check_variables, validate_step
+from kvctl.demos.variables import Variables, check_name
 from kvctl.demos.workload_rules import WorkloadRules, check_cleanup_step
 from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
+from kvctl.schemas.demos import Mistake
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
 from kvctl_node.config.loader import load_config
@@ -53,16 +53,13 @@ from kvctl_node.config.parsing import (
     normalize_text,
     read_toml,
 )
-from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
-from kvctl_node.errors import ConfigError, StoreError
+from kvctl_node.errors import ConfigError
 
 STEPS_MAX = 200
 SCENARIO_BYTES_MAX = 1024 * 1024
 DIRECTORY = "scenario_dir"
 """The predefined variable that holds the directory of the scenario file."""
 _SECTIONS = ("storage", "limits", "timing", "repair")
-_HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
-_ERROR_PATH = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
 
 _SYNONYMS = {**dict.fromkeys(("name", "title", "summary"), ("say", "claim")), "directory": ()}
 """The top-level fields that describe a step or a check when they appear in one."""
@@ -180,45 +177,23 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The engines that need a cluster in addition to the main one."""
         return sorted({step.engine for step in (*self.steps, *self.finally_) if step.engine})
 
+    def narrated_from(self, first_step: int) -> Scenario:
+        """Return the scenario without narration or slow motion before step `first_step`."""
+        earlier, later = self.steps[: first_step - 1], self.steps[first_step - 1 :]
+        silent = [msgspec.structs.replace(step, say="", slow_motion=False) for step in earlier]
+        return msgspec.structs.replace(self, steps=[*silent, *later])
+
 
 def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Path()) -> Scenario:
     """Decode and validate a scenario. Raise `ScenarioError`, naming `source`, if it is invalid.
 
-    `folder` is the value of `$scenario_dir`, and a configuration file is relative to it.
+    `folder` is the value of `$scenario_dir`, and a configuration file is relative to it. The
+    commands' arguments are not checked, because that imports each command.
     """
-    try:
-        scenario = read_toml(text.encode(), Scenario)
-    except DECODE_ERRORS as error:
-        reason = describe_decode_error(error, text.encode())
-        hint = unknown_field_hint(error, Scenario, _SYNONYMS)
-        raise ScenarioError(_locate_error(reason, text, source), hint=hint) from error
-    for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
-        if len(steps) > STEPS_MAX:
-            raise ScenarioError(
-                f"{source}: too many steps ({len(steps)}); the limit is {STEPS_MAX}"
-            )
-        known = {DIRECTORY, *scenario.keys} if section == "step" else _all_variables(scenario)
-        _check_steps(section, steps, text, source, partial(Step.validate, known=known))
-    workloads = WorkloadRules()
-    _check_steps("step", scenario.steps, text, source, workloads.check)
-    _check_steps("finally", scenario.finally_, text, source, check_cleanup_step)
-    _check_steps("step", scenario.steps, text, source, workloads.check_finished)
-    if not scenario.steps:
-        raise ScenarioError(f"{source}: the scenario has no steps", hint="add a [[step]] section")
-    try:
-        if "\0" in scenario.cluster.config:
-            raise ConfigError("`cluster.config` must not contain a null character")
-        if scenario.cluster.config:
-            _check_config_is_alone(text)
-            cluster = ScenarioCluster.from_file(folder / scenario.cluster.config)
-            scenario = msgspec.structs.replace(scenario, cluster=cluster)
-        scenario.cluster.to_config()
-        for key in scenario.keys:
-            check_name(key, "key")
-        check_variables_defined((scenario.conclusion,), _all_variables(scenario))
-    except ConfigError as error:
-        raise ScenarioError(f"{source}: {error.message}", hint=error.hint) from error
-    return msgspec.structs.replace(scenario, name=name or source, directory=str(folder.absolute()))
+    mistakes = Mistakes(text)
+    scenario = _parse(text, name or source, folder, mistakes)
+    _raise_first(mistakes.in_order(), source)
+    return scenario
 
 
 def load_scenario(path: Path, *, runs_cleanup: bool = False) -> Scenario:
@@ -226,6 +201,37 @@ def load_scenario(path: Path, *, runs_cleanup: bool = False) -> Scenario:
 
     Set `runs_cleanup` if the `[[finally]]` steps will run.
     """
+    scenario, mistakes = check_scenario_file(path, runs_cleanup=runs_cleanup)
+    _raise_first(mistakes, str(path))
+    return scenario
+
+
+def check_scenario_file(path: Path, *, runs_cleanup: bool) -> tuple[Scenario, list[Mistake]]:
+    """Return a file's scenario, which can run only if it has no mistakes, and those mistakes.
+
+    Raise `ScenarioError` if the file is unreadable.
+    """
+    text = _read_text(path)
+    mistakes = Mistakes(text)
+    scenario = _parse(text, escape_unprintable(path.stem), path.parent, mistakes)
+    constants = Variables({DIRECTORY: scenario.directory} | {key: key for key in scenario.keys})
+    for name in (name for step in scenario.steps for name in step.selectors):
+        constants.pop(name, None)
+    for place, step in _steps(scenario):
+        if step.run and not mistakes.has(*place, "run"):
+            with mistakes.at(*place, "run"):
+                check_command_line(step, constants, will_run=place[0] == "step" or runs_cleanup)
+    return scenario, mistakes.in_order()
+
+
+def _raise_first(mistakes: list[Mistake], source: str) -> None:
+    if mistakes:
+        first, *others = mistakes
+        more = f" (and {len(others)} more; pass --check to list them)" if others else ""
+        raise ScenarioError(first.describe(source) + more, hint=first.hint)
+
+
+def _read_text(path: Path) -> str:
     try:
         with path.open("rb") as file:
             data = file.read(SCENARIO_BYTES_MAX + 1)
@@ -234,93 +240,69 @@ def load_scenario(path: Path, *, runs_cleanup: bool = False) -> Scenario:
     if len(data) > SCENARIO_BYTES_MAX:
         raise ScenarioError(f"scenario file {path} is larger than {SCENARIO_BYTES_MAX} bytes")
     try:
-        text = normalize_text(data).decode("utf-8")
+        return normalize_text(data).decode("utf-8")
     except DECODE_ERRORS as error:
         raise ScenarioError(
             f"invalid scenario file {path}: {describe_decode_error(error, data)}"
         ) from error
-    name = escape_unprintable(path.stem)
-    scenario = parse_scenario(text, source=str(path), name=name, folder=path.parent)
-    for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
-        _check_steps(section, steps, text, str(path), _check_shell_syntax)
-        _check_steps(section, steps, text, str(path), _check_options)
-        if section == "step" or runs_cleanup:
-            _check_steps(section, steps, text, str(path), _check_ends)
+
+
+def _parse(text: str, name: str, folder: Path, mistakes: Mistakes) -> Scenario:
+    """Return as much of a scenario as is usable, and record its mistakes."""
+    try:
+        document = read_toml(text.encode(), dict)
+    except DECODE_ERRORS as error:
+        mistakes.add((), ConfigError(lower_first(describe_decode_error(error, text.encode()))))
+        return Scenario("", [])
+    scenario = LenientDecoder(Scenario, mistakes, _SYNONYMS).decode(document)
+    scenario = msgspec.structs.replace(scenario, name=name, directory=str(folder.absolute()))
+    with mistakes.at():
+        if not scenario.steps:
+            raise ConfigError("the scenario has no steps", hint="add a [[step]] section")
+    for key in scenario.keys:
+        with mistakes.at("keys"):
+            check_name(key, "key")
+    with mistakes.at("cluster"):
+        cluster = _resolve_cluster(scenario.cluster, document.get("cluster", {}), folder)
+        scenario = msgspec.structs.replace(scenario, cluster=cluster)
+    if (count := max(len(scenario.steps), len(scenario.finally_))) > STEPS_MAX:
+        mistakes.add((), ConfigError(f"too many steps ({count}); the limit is {STEPS_MAX}"))
+        return Scenario("", [])
+    _validate_steps(scenario, mistakes)
     return scenario
 
 
-def _check_shell_syntax(step: Step) -> None:
-    """Raise `ConfigError` if the step has a shell operator, which its command would get as text."""
-    if operator := find_shell_operator(step.run):
-        raise ConfigError(
-            f"unexpected {operator!r}: steps do not run in a shell",
-            hint=f"{SHELL_HINT}, or quote the argument if you mean the text",
-        )
+def _validate_steps(scenario: Scenario, mistakes: Mistakes) -> None:
+    known = {DIRECTORY, *scenario.keys}
+    workloads = WorkloadRules()
+    for place, step in _steps(scenario):
+        validate_step(step, known, mistakes, place)
+        with mistakes.at(*place):
+            (workloads.check if place[0] == "step" else check_cleanup_step)(step)
+    for place, step in _steps(scenario):
+        with mistakes.at(*place, "background"):
+            workloads.check_finished(step)
+    check_variables([scenario.conclusion], known, partial(mistakes.at, "conclusion"))
 
 
-def _check_config_is_alone(text: str) -> None:
-    """Raise `ConfigError` if `[cluster]` has another field besides `config`."""
-    for field in read_toml(text.encode(), dict)["cluster"]:
-        if field != "config":
+def _steps(scenario: Scenario) -> Iterator[tuple[Place, Step]]:
+    for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
+        for index, step in enumerate(steps):
+            yield (section, index), step
+
+
+def _resolve_cluster(
+    cluster: ScenarioCluster, fields: Iterable[str], folder: Path
+) -> ScenarioCluster:
+    """Return the cluster that `[cluster]` describes with `fields`, or raise `ConfigError`."""
+    if "\0" in cluster.config:
+        raise ConfigError("`cluster.config` must not contain a null character")
+    if cluster.config:
+        if other := next((field for field in fields if field != "config"), None):
             raise ConfigError(
-                f"`cluster.{field}` cannot be combined with `cluster.config`",
+                f"`cluster.{other}` cannot be combined with `cluster.config`",
                 hint="move the setting to the configuration file",
             )
-
-
-def _check_steps(
-    section: str, steps: list[Step], text: str, source: str, check: Callable[[Step], None]
-) -> None:
-    """Apply `check` to every step, and raise the first error as a located `ScenarioError`."""
-    for index, step in enumerate(steps):
-        try:
-            check(step)
-        except StoreError as error:
-            location = _step_location(section, index, text)
-            raise ScenarioError(
-                f"{source}, {location}: {error.message}", hint=error.hint
-            ) from error
-
-
-def _check_ends(step: Step) -> None:
-    """Raise `ConfigError` if the step could never pass, because its command would not exit.
-
-    A step that expects an error can pass, and the runner gives it a timeout.
-    """
-    if step.run and not (step.timeout or step.exit) and is_endless(step.arguments):
-        name = step.arguments[0]
-        flags = [f"--{option.rstrip('_')}" for option in COMMANDS[name].endless_without]
-        remedy = f"add {' or '.join(flags)}" if flags else "poll with `within = '10s'` instead"
-        raise ConfigError(
-            f"this `kvctl {name}` command may never exit",
-            hint=f"{remedy}, or set `timeout = '10s'` on the step",
-        )
-
-
-def _check_options(step: Step) -> None:
-    """Raise `InvalidRequestError` if the step uses an option that its command does not accept."""
-    check_options(step.arguments if step.run else ["version"])
-
-
-def _all_variables(scenario: Scenario) -> set[str]:
-    selected = (name for step in scenario.steps for name in step.selectors)
-    return {DIRECTORY, *scenario.keys, *selected}
-
-
-def _locate_error(message: str, text: str, source: str) -> str:
-    """Rewrite a msgspec error message to give the step and line instead of a JSON path."""
-    match = _ERROR_PATH.search(message)
-    if match is None:
-        return f"{source}: {lower_first(simplify_reason(message))}"
-    location = _step_location(match[1], int(match[2]), text)
-    field = match[3].lstrip(".")
-    sentence = lower_first(simplify_reason(message[: match.start()]))
-    return f"{source}, {location}: {f'{field}: ' if field else ''}{sentence}"
-
-
-def _step_location(section: str, index: int, text: str) -> str:
-    headers = [match for match in _HEADER.finditer(text) if match[1] == section]
-    location = f"{section} {index + 1}"
-    if index < len(headers):
-        location += f" (line {text.count(chr(10), 0, headers[index].start()) + 1})"
-    return location
+        cluster = ScenarioCluster.from_file(folder / cluster.config)
+    cluster.to_config()
+    return cluster

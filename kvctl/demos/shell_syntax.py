@@ -6,6 +6,7 @@ import re
 
 from kvctl.text.shell_script import read_command_line
 
+SHELL_HINT = "use `exec -- sh -c 'SCRIPT'` for shell syntax"
 _OPERATOR = re.compile(r"&& | \|\|? | (?:^[0-9&])?[<>]{1,3} | [;&]$", re.VERBOSE)
 _LINK = re.compile(r"(?![0-9]>)[^<>|&;]+(?:<>|>)[^<>|&;/]+")
 

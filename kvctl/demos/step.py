@@ -1,27 +1,18 @@
-"""One step of a scenario file: its fields and their validation."""
+"""One step of a scenario file: its fields, which `step_rules` validates."""
 
 from __future__ import annotations
 
-from itertools import chain, takewhile
-
 import msgspec
 
-from kvctl.cli.guesses.commands import hint_for_command
-from kvctl.cli.parsing import wants_json
-from kvctl.cli.registry import COMMANDS
 from kvctl.demos.assertions import Check
-from kvctl.demos.dashboard_views import parse_view
-from kvctl.demos.output_selectors import validate_pattern, validate_selector
-from kvctl.demos.shell_syntax import find_shell_operator
-from kvctl.demos.step_commands import runs_program
-from kvctl.demos.variables import Variables, check_name, check_variables_defined
+from kvctl.demos.variables import Variables
+from kvctl.errors import ExitCode
 from kvctl.text.durations import parse_duration
 from kvctl.text.shell_script import split_command_line
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 LINES_MAX = 100_000
 COUNTER = "n"
-FORBIDDEN_COMMANDS = tuple(name for name in COMMANDS if COMMANDS[name].step_kind == "forbidden")
 RECORDED_COMMANDS = (
     *(
         "get",
@@ -42,8 +33,6 @@ RECORDED_COMMANDS = (
     *("hints", "merkle", "repair", "node"),
 )
 """Commands that support `check_json`, because they report their results to `Output.record`."""
-
-SHELL_HINT = "use `exec -- sh -c 'SCRIPT'` for shell syntax"
 
 
 class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -144,6 +133,14 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return tokens[1:]
 
     @property
+    def only_narrates(self) -> bool:
+        return not (self.run or self.workload or self.sleep)
+
+    @property
+    def expects_usage_error(self) -> bool:
+        return self.exit == ExitCode.USAGE
+
+    @property
     def within_s(self) -> float:
         """The retry period in seconds, or 0 if the command runs only once."""
         return parse_duration(self.within, option="within") if self.within else 0.0
@@ -162,109 +159,3 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return those of the named fields that do not have their default values."""
         default = Step()
         return [name for name in names if getattr(self, name) != getattr(default, name)]
-
-    def validate(self, known: set[str]) -> None:
-        """Add the step's variables to `known`, or raise `ConfigError` if the step is invalid."""
-        if self.engine not in (None, "cassandra"):
-            raise ConfigError(
-                f"unknown engine {self.engine!r}",
-                hint="use `cassandra`, or omit `engine` to use the scenario's main cluster",
-            )
-        self._check_action()
-        arguments = self.arguments if self.run else []
-        if not self.workload:
-            self.check_output_fields(arguments)
-        checks = (*self.check, *self.require)
-        check_variables_defined((self.say, *arguments, self.dashboard), known)
-        if self.dashboard:
-            parse_view(self.dashboard)
-        templates = [
-            *self.let.values(),
-            *(self.show or ()),
-            *chain(*(check.templates() for check in checks)),
-        ]
-        check_variables_defined(templates, known | self.selectors.keys())
-        for name, selector in self.selectors.items():
-            check_name(name, "variable")
-            validate_selector(selector.replace("$", ""))
-        for name, pattern in self.extract.items():
-            check_name(name, "field")
-            validate_pattern(pattern)
-        for selector in self.show or ():
-            validate_selector(selector.replace("$", ""))
-        for check in checks:
-            check.validate()
-        if self.input is not None:
-            check_variables_defined((self.input.line,), known | {COUNTER})
-            if not 1 <= self.input.count <= LINES_MAX:
-                raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
-        _ = self.within_s, self.timeout_s, self.sleep_s  # This validates the durations.
-        known.update(self.selectors)
-
-    def _check_action(self) -> None:
-        actions = self.fields_set("run", "sample", "stop", "wait")
-        if len(actions) > 1:
-            raise ConfigError(
-                f"a step cannot have both `{actions[0]}` and `{actions[1]}`",
-                hint="split it into two steps",
-            )
-        if not (actions or self.say or self.sleep):
-            raise ConfigError("a step must have `say`, `run`, `sleep`, `sample`, `stop` or `wait`")
-        if not actions and self.fields_set("let", "check", "require", "exit"):
-            raise ConfigError(
-                "a step with `let`, `check`, `require` or `exit` must also have `run`",
-                hint="to check a workload, use `sample`, `stop` or `wait`",
-            )
-        if self.run:
-            _check_command(self)
-
-    def check_output_fields(self, arguments: list[str]) -> None:
-        """Raise `ConfigError` if a field needs a kind of output that the command lacks."""
-        command = arguments[0] if arguments else ""
-        prints_json = bool(command) and wants_json(arguments)
-        if self.extract and (not command or prints_json or self.check_json):
-            raise ConfigError(
-                "`extract` needs text output",
-                hint="run a command without -o json or `check_json`, or use `let`",
-            )
-        if self.check_json and (prints_json or command not in RECORDED_COMMANDS):
-            raise ConfigError(
-                "`check_json` does not apply to this command",
-                hint=f"use it without -o json, on one of: {', '.join(RECORDED_COMMANDS)}",
-            )
-        if self.save_context and not (prints_json and command in ("get", "put")):
-            raise ConfigError(
-                "`save_context` needs a causal context",
-                hint="run a command such as `kvctl get KEY -o json`",
-            )
-
-
-def _check_command(step: Step) -> None:
-    arguments = step.arguments
-    if arguments[0] in FORBIDDEN_COMMANDS:
-        raise ConfigError(
-            f"`kvctl {arguments[0]}` is not allowed in a scenario",
-            hint="remove this step; a scenario cannot create or shut down its cluster, "
-            "run another scenario, or run indefinitely",
-        )
-    if arguments[0].startswith(("-", "$")):
-        raise ConfigError(
-            f"expected a command name after `kvctl`, got {arguments[0]!r}",
-            hint="put options and variables after the command name",
-        )
-    if arguments[0] not in COMMANDS:
-        raise ConfigError(f"unknown command {arguments[0]!r}", hint=hint_for_command(arguments[0]))
-    for argument in takewhile(lambda word: word != "--", arguments):
-        if argument in ("-c", "--cluster") or argument.startswith("--cluster="):
-            hint = "pass -c to `kvctl run` instead"
-            if runs_program(arguments):
-                hint = f"put -- before the program and its options, or {hint}"
-            elif find_shell_operator(step.run):
-                hint = SHELL_HINT
-            raise ConfigError(
-                f"{argument} is not allowed in a step: all steps run on the same cluster", hint=hint
-            )
-
-
-def lower_first(sentence: str) -> str:
-    return sentence[:1].lower() + sentence[1:]

@@ -20,7 +20,7 @@ from kvctl.demos.bench_checks import (
 )
 from kvctl.demos.bench_sample import Sample
 from kvctl.demos.command_executor import CommandResult
-from kvctl.demos.exit_codes import check_exit_code, implicit_assertion, path_advice
+from kvctl.demos.exit_codes import check_exit_code, path_advice
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, first_segment, select
 from kvctl.demos.step import Step
 from kvctl.demos.step_commands import injects_fault
@@ -125,13 +125,13 @@ def _check_output(
     number: int, step: Step, observation: Observation, variables: Variables
 ) -> tuple[list[Evaluation], dict[str, Any]]:
     """Return the results of `require` and `check`, and the variables that `let` sets."""
-    arguments, document = observation.arguments, observation.document
+    document = observation.document
     bindings: dict[str, Any] = {}
     for name, selector in step.selectors.items():
         try:
             bindings[name] = select(document, variables.expand(selector))
         except ValueNotFoundError as error:
-            claim = implicit_assertion(arguments)
+            claim = f"the output has a value for ${name}"
             reason = f"cannot set variable {name!r}: {error.message}"
             undecided = CheckResult(number, claim, Verdict.UNDECIDED, None, reason)
             return [Evaluation(undecided)], bindings

@@ -7,18 +7,23 @@ from collections.abc import Sequence
 from kvctl.cli.app import find_command
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command
-from kvctl.cli.registry import COMMANDS
+from kvctl.cli.registry import COMMANDS, CommandEntry
 from kvctl_node.errors import InvalidRequestError
+
+
+def _entry(arguments: Sequence[str]) -> CommandEntry:
+    """Return the command's entry. A step that expects a usage error may name an unknown command."""
+    return COMMANDS.get(arguments[0], CommandEntry("", ""))
 
 
 def injects_fault(arguments: Sequence[str]) -> bool:
     """Return True if the command injects a fault, and must therefore not be interrupted."""
-    return COMMANDS[arguments[0]].step_kind == "fault"
+    return _entry(arguments).step_kind == "fault"
 
 
 def runs_program(arguments: Sequence[str]) -> bool:
     """Return True if the purpose of the command is to run another program."""
-    return COMMANDS[arguments[0]].step_kind == "program"
+    return _entry(arguments).step_kind == "program"
 
 
 def given_options(arguments: Sequence[str]) -> RawValues:
@@ -32,7 +37,7 @@ def given_options(arguments: Sequence[str]) -> RawValues:
 
 def is_endless(arguments: Sequence[str]) -> bool:
     """Return True if the command may run until it is interrupted."""
-    entry = COMMANDS[arguments[0]]
+    entry = _entry(arguments)
     if not (entry.endless_with or entry.endless_without):
         return False
     try:

@@ -8,7 +8,6 @@ variable inside a longer string is converted to text.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from typing import Any
 
 from kvctl_node.errors import ConfigError
@@ -31,14 +30,11 @@ def variable_names(text: str) -> list[str]:
     return names
 
 
-def check_variables_defined(texts: Iterable[str], known: set[str]) -> None:
-    for text in texts:
-        for name in variable_names(text):
-            if name not in known:
-                hint = f'define it in an earlier step with `let = {{ {name} = "SELECTOR" }}`'
-                if known:
-                    hint += f", or use one of: {', '.join(sorted(known))}"
-                raise ConfigError(f"undefined variable ${name}", hint=hint)
+def undefined_variable_error(name: str, known: set[str]) -> ConfigError:
+    hint = f'define it in an earlier step with `let = {{ {name} = "SELECTOR" }}`'
+    if known:
+        hint += f", or use one of: {', '.join(sorted(known))}"
+    return ConfigError(f"undefined variable ${name}", hint=hint, rejected=f"${name}")
 
 
 def check_name(name: str, what: str) -> None:

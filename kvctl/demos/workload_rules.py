@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvctl.demos.output_selectors import compile_pattern
 from kvctl.demos.step import Step
+from kvctl.demos.step_rules import check_output_fields
 from kvctl.demos.variables import check_name
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError
@@ -19,7 +20,15 @@ class WorkloadRules:
         """The step that started each workload."""
 
     def check(self, step: Step) -> None:
-        """Raise `ConfigError` if the next step misuses a workload."""
+        """Raise `ConfigError` if the next step misuses a workload, and track it regardless."""
+        try:
+            self._check(step)
+        finally:
+            if step.background:
+                self._running[step.background] = step
+            self._running.pop(step.stop or step.wait, None)
+
+    def _check(self, step: Step) -> None:
         command = step.arguments[0] if step.run else ""
         if step.ready and not (step.background and command == "exec"):
             raise ConfigError(
@@ -30,11 +39,8 @@ class WorkloadRules:
             _check_since(step)
         if step.background:
             self._check_start(step, command)
-            self._running[step.background] = step
         elif step.workload:
             self._check_use(step)
-            if not step.sample:
-                del self._running[step.workload]
 
     def check_finished(self, step: Step) -> None:
         """After the last `check`, raise `ConfigError` if the step's workload is still running."""
@@ -72,7 +78,7 @@ class WorkloadRules:
         _reject(step, ("input", "engine"), "without `run`")
         if arguments[0] == "bench":
             _reject(step, ("extract",), "with a background `bench`", "select its JSON fields")
-        step.check_output_fields(arguments)
+        check_output_fields(step, arguments)
         if not step.sample:
             _reject(step, ("within",), "with `stop` or `wait`", "use `timeout` to limit the wait")
             return

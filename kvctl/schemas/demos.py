@@ -70,3 +70,28 @@ class Result(msgspec.Struct, frozen=True):
     """Elapsed time in seconds."""
     cleanup_failures: list[CleanupFailure] = []
     """Cleanup commands that failed. With any, the verdict is never `holds`. Only `-c` runs any."""
+
+
+class Mistake(msgspec.Struct, frozen=True):
+    """One mistake in a scenario file."""
+
+    line: int | None
+    """Line number, or null if the mistake concerns the whole file."""
+    step: str
+    """The step that contains it, such as `step 3` or `finally 1`; empty outside the steps."""
+    message: str
+    hint: str
+
+    def describe(self, source: str) -> str:
+        """Return the message, preceded by its location in the file `source`."""
+        line = f"line {self.line}" if self.line else ""
+        location = f"{self.step} ({line})" if self.step and line else self.step or line
+        return f"{source}, {location}: {self.message}" if location else f"{source}: {self.message}"
+
+
+class ScenarioCheck(msgspec.Struct, frozen=True):
+    """The output of `kvctl run --check`."""
+
+    file: str
+    mistakes: list[Mistake]
+    """The mistakes in the order of their lines, up to 100. Empty if the file is valid."""

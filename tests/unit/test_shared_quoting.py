@@ -23,9 +23,7 @@ def in_prompt(line: str) -> list[str]:
 
 
 def in_scenario(line: str) -> list[str]:
-    step = Step(run=f"kvctl {line}")
-    step.validate(set())
-    return step.arguments[1:]
+    return Step(run=f"kvctl {line}").arguments[1:]
 
 
 def in_lab(line: str) -> list[str]:

@@ -19,6 +19,7 @@ from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, re
 from kvctl.schemas.base import Document, documented_fields
 from kvctl.schemas.copies import InspectDocument, NodeRecordDocument
 from kvctl.schemas.demos import Result as DemoResult
+from kvctl.schemas.demos import ScenarioCheck
 from kvctl.schemas.history import HistoryLine
 from kvctl.schemas.storage import RecoverDocument, StorageDocument
 from kvctl.schemas.timeline import TimelineDocument
@@ -126,6 +127,8 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "repair": (replication.RepairDocument, replication.CassandraRepairDocument),
     "reset": (faults.ResetDocument,),
     "ring": (cluster.RingDocument,),
+    "run-check": (ScenarioCheck,),
+    "scan-count": (data.CountDocument,),
     "scan-keys-only": (data.KeyDocument,),
     "schemas": (SchemasDocument,),
     "set": (data.SetUpdateDocument,),

@@ -54,7 +54,7 @@ class Subject(NamedTuple):
 class Narration:
     """The state shared by a narrator thread and the pane.
 
-    `next_step` and `pause` raise `KeyboardInterrupt` once the user has quit.
+    `wait_for_reader`, `next_step` and `pause` raise `KeyboardInterrupt` once the user has quit.
     """
 
     def __init__(self) -> None:
@@ -81,14 +81,20 @@ class Narration:
         """Append lines to the current step."""
         self.lines = (*self.lines, *lines)
 
-    def next_step(self, title: str) -> None:
-        """Wait for the user to finish reading, then start a new step called `title`."""
+    def wait_for_reader(self) -> None:
+        """Wait until the user has read the current step, unless it is empty."""
         if self.lines:
             self.hint = CONTINUE_HINT
             self._continued.wait()
             self.hint = RUNNING_HINT
         self.pause(0)
         self._continued.clear()
+
+    def next_step(self, title: str, *, waits: bool = True) -> None:
+        """Start a new step called `title`, by default after `wait_for_reader`."""
+        if waits:
+            self.wait_for_reader()
+        self.pause(0)
         if self.lines:
             self.earlier_steps.append((self.title, self.lines))
         self.title, self.lines = title, ()

@@ -82,6 +82,11 @@ def read_toml(data: bytes, type: type[T]) -> T:
     return msgspec.toml.decode(text, type=type, strict=False)
 
 
+def blank_toml_strings(text: bytes) -> bytes:
+    """Replace each string and comment with as many spaces, so that a search finds only syntax."""
+    return re.sub(_TOML_STRING_OR_COMMENT, lambda match: b" " * len(match[0]), text)
+
+
 def _check_toml_sizes(text: bytes) -> None:
     """Reject the keys and numbers that are too large for `tomllib`.
 

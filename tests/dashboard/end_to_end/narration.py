@@ -8,7 +8,8 @@ from pathlib import Path
 from kvctl.dashboard.widgets.narration_pane import CONTINUE_HINT, MORE_HINT
 from tests.dashboard.end_to_end.terminal import Terminal
 
-_COMPLETE_PAGE = re.compile(rf"step \d+ of \d+\)\s+({CONTINUE_HINT}|{MORE_HINT} \(\d+)")
+_COMPLETE_PAGE = re.compile(rf"(?s)steps? [\d-]+ of \d+\)\s+({CONTINUE_HINT}|{MORE_HINT} \(\d+).*")
+"""It includes the page's text, because a question and its answer have the same title."""
 _VERDICT = re.compile(r"\(verdict: \w+\)")
 
 

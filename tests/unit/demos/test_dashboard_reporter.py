@@ -47,7 +47,7 @@ def narration_lines(narration: Narration) -> list[str]:
 @pytest.mark.slow
 def test_each_explained_step_is_a_page_that_the_user_advances() -> None:
     narration = Narration()
-    steps = "step = [{ say = 'A cart' }, { run = 'kvctl conflicts' }, { say = 'The end' }]"
+    steps = "step = [{ say = 'A', run = 'kvctl ls' }, { run = 'kvctl conflicts' }, { say = 'B' }]"
     reporter = DashboardReporter(
         narration, parse_scenario(f"title = 'Two writers'\n{steps}", source="s")
     )
@@ -80,11 +80,11 @@ def test_each_explained_step_is_a_page_that_the_user_advances() -> None:
                 "# output omitted",
                 "# check passed: one version",
             ]
-            assert "Two writers (step 1 of 2)" in dashboard.text
+            assert "Two writers (steps 1-2 of 3)" in dashboard.text
             assert dashboard.app.page.NAME == "conflicts", "it shows what the command is about"
             await dashboard.press("n")
             await dashboard.until(lambda: "Now the end." in dashboard.text)
-            assert narration.title == "Two writers (step 2 of 2)"
+            assert narration.title == "Two writers (step 3 of 3)"
             await dashboard.until(lambda: narration.hint == CONTINUE_HINT)
             await dashboard.pilot.click("#story")
             playing.result(DEADLINE_S)

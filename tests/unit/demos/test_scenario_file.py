@@ -43,6 +43,7 @@ let = { a = "primaries[0]" }
 [[step]]
 run = "kvctl put $cart 'two words' --via $a"
 within = "10s"
+check_json = true
 
 [[step.check]]
 claim = "$a took part"
@@ -83,11 +84,11 @@ def test_a_scenario_is_read_with_its_cluster_steps_and_variables() -> None:
 @pytest.mark.parametrize(
     ("step", "words"),
     [
-        ("run = 7", "step 2 (line 6): run: expected `str`, got `int`"),
-        ("rnu = 'kvctl ls'", "step 2 (line 6): unknown field `rnu`"),
+        ("run = 7", "(line 7): expected `str`, got `int` in `run`"),
+        ("rnu = 'kvctl ls'", "(line 7): unknown field `rnu`"),
         ("", "step 2 (line 6): a step must have `say`, `run`"),
-        ("run = 'ls'", "step 2 (line 6): 'ls' is not a kvctl command"),
-        ("run = 'kvctl'", "step 2 (line 6): 'kvctl' is not a kvctl command"),
+        ("run = 'ls'", "(line 7): 'ls' is not a kvctl command"),
+        ("run = 'kvctl'", "(line 7): 'kvctl' is not a kvctl command"),
         ('run = "kvctl get \'a"', "unclosed quote"),
         ("run = 'kvctl down'", "`kvctl down` is not allowed in a scenario"),
         ("run = 'kvctl -c other get a'", "expected a command name after `kvctl`, got '-c'"),
@@ -121,13 +122,13 @@ def test_a_scenario_is_read_with_its_cluster_steps_and_variables() -> None:
         ("run = 'kvctl load -'\ninput = { count = 1, line = '$x' }", "undefined variable $x"),
         (
             "run = 'kvctl get a'\n[[step.check]]\nclaim = 'c'\nvalue = 'v'\nat_least = 'many'",
-            "step 2 (line 6): check[0].at_least: ",
+            "(line 11): expected `int | float`, got `str` in `check[0].at_least`",
         ),
     ],
 )
 def test_step_error_includes_the_step_number_and_line(step: str, words: str) -> None:
     error = parse_error(with_step(step))
-    assert "step 2 (line 6): " in error.message
+    assert "step 2 (line " in error.message
     assert words in f"{error.message} {error.hint}"
 
 
@@ -148,7 +149,7 @@ def test_step_error_includes_the_step_number_and_line(step: str, words: str) -> 
         ("title = 't'\nconclusion = '$x'\n[[step]]\nsay = 'x'", "undefined variable $x"),
         (
             "title = 't'\n[[step]]\nsay = 'x'\n[[finally]]\nrun = 'kvctl heal $x'",
-            "finally 1 (line 4): undefined variable $x",
+            "finally 1 (line 5): undefined variable $x",
         ),
         ("title = 't'\n" + "[[step]]\nsay = 'x'\n" * (STEPS_MAX + 1), "the limit is 200"),
     ],
@@ -161,7 +162,7 @@ def test_variable_is_defined_only_after_its_let() -> None:
     later = "[[step]]\nrun = 'kvctl where a -o json'\nlet = { a = 'primaries[0]' }\n"
     early = "[[step]]\nrun = 'kvctl kill $a'\n"
     assert parse_scenario(f"title = 't'\n{later}{early}", source="s").steps
-    assert "step 1 (line 2)" in parse_error(f"title = 't'\n{early}{later}").message
+    assert "step 1 (line 3)" in parse_error(f"title = 't'\n{early}{later}").message
 
 
 def test_unreadable_file_is_reported_with_its_path(tmp_path: Path) -> None:
@@ -234,7 +235,7 @@ def test_unknown_option_is_rejected_when_the_file_is_loaded(tmp_path: Path) -> N
     path.write_text('title = "t"\n[[step]]\nrun = "kvctl node add --plam"\n')
     with pytest.raises(ScenarioError) as caught:
         load_scenario(path)
-    assert caught.value.message.startswith(f"{path}, step 1 (line 2): ")
+    assert caught.value.message.startswith(f"{path}, step 1 (line 3): ")
     assert "--plam" in caught.value.message
     assert "did you mean" in caught.value.hint and "--plan" in caught.value.hint
 

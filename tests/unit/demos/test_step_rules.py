@@ -192,4 +192,4 @@ def test_shell_syntax_is_rejected_before_anything_runs_unless_it_is_quoted(tmp_p
     assert run_in_lab(write_scenario(tmp_path, step("put k '<photo.jpg'"), read)).code == 0
     result = run_in_lab(write_scenario(tmp_path, step("put k <photo.jpg"), read))
     assert (result.code, result.stdout) == (2, b"")
-    assert "step 1 (line 3)" in result.stderr and "exec -- sh -c" in result.stderr
+    assert "step 1 (line 4)" in result.stderr and "exec -- sh -c" in result.stderr

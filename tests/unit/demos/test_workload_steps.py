@@ -54,8 +54,8 @@ def test_a_mistake_is_found_when_the_file_is_loaded(
 
 
 def test_cleanup_cannot_finish_a_workload() -> None:
-    text = "title='t'\nstep=[{run='kvctl bench', background='load'}]\nfinally=[{stop='load'}]"
-    with pytest.raises(ScenarioError, match="finally 1: `stop` cannot be used"):
+    text = "title='t'\nstep=[{say='x'}]\nfinally=[{stop='load'}]"
+    with pytest.raises(ScenarioError, match=r"finally 1 .*: `stop` cannot be used"):
         parse_scenario(text, source="s")
 
 

@@ -27,7 +27,7 @@ from kvctl.extensions.lab.engine.cluster import LabEngine
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, InvalidRequestError
 
 WITHOUT_CLUSTER = "config explain"
 """The only command in the demos that needs no cluster."""
@@ -128,10 +128,15 @@ def _check_supported(engine: Engine, step: Step) -> None:
     if runs_program(arguments):
         raise engine.unsupported("running programs", f"`kvctl {arguments[0]}`")
     given: RawValues = {}
-    command, rest = find_command(arguments, given)
-    if not isinstance(command, Command) or command.path == WITHOUT_CLUSTER:
-        return
-    command.parse_options(rest, given)
+    try:
+        command, rest = find_command(arguments, given)
+        if not isinstance(command, Command) or command.path == WITHOUT_CLUSTER:
+            return
+        command.parse_options(rest, given)
+    except InvalidRequestError as error:
+        if step.expects_usage_error and "$" not in error.message:
+            return  # No variable can avoid the error, so the command has no effect.
+        raise
     if command.needs is None or command.unless in given:
         raise engine.unsupported("commands outside its cluster", f"`kvctl {command.path}`")
     command.check_capabilities(engine, given)

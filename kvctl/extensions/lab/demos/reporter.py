@@ -15,11 +15,11 @@ from kvctl.schemas.demos import Result
 OPEN_POLL_S = 0.1
 
 
-def run_in_lab_app(scenario: Scenario) -> Result:
+def run_in_lab_app(scenario: Scenario, first_step: int) -> Result:
     """Run a scenario in the lab UI. Raise `KeyboardInterrupt` if the user quits early."""
     run, story = create_lab_run(scenario), Narration()
     app = LabApp(run, narration=story)
-    reporter = DashboardReporter(story, scenario, switches_pages=False)
+    reporter = DashboardReporter(story, scenario, first_step=first_step, switches_pages=False)
 
     def wait_until_open() -> None:
         while not app.is_open.wait(OPEN_POLL_S):
