@@ -149,7 +149,7 @@ _REDIS_CLI = (
         "`kvctl set add KEY ELEMENT`",
     ),
     Equivalent(["keys"], "`scan --keys-only`", "Matches a prefix, not a glob pattern."),
-    Equivalent(["dbsize"], "run `kvctl scan --keys-only`, and count the lines with `wc -l`"),
+    Equivalent(["dbsize"], "`scan --count`"),
     Equivalent(
         ["multi"], "there are no multi-key transactions; see `kvctl help redis` for the gateway"
     ),
@@ -248,10 +248,12 @@ _OPTION_NAMES = (
         ["get --linearizable", "put --linearizable"],
         "declare linearizable keys when you create the cluster: `kvctl up --linearizable PREFIX`",
     ),
+    Equivalent(["dump --count", "get --count-only"], "run `kvctl scan --count` to count the keys"),
     Equivalent(
-        ["scan --count", "dump --count"],
-        "run `kvctl scan --keys-only | wc -l` to count the keys",
+        ["load --prefix", "load --key-prefix"],
+        "use `--key-template 'PREFIX{key}'` to add a prefix to each key",
     ),
+    Equivalent(["run --dry-run"], "use `--check` to find the file's mistakes without running it"),
     Equivalent(["get --all"], "run `kvctl scan` to list all keys"),
     Equivalent(
         ["kill -9", "kill -s", "kill --signal"],

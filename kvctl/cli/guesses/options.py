@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.guesses.commands import (
@@ -20,7 +21,7 @@ from kvctl.cli.guesses.synonyms import OPTION_SYNONYMS, SHORT_OPTION_WORDS, SHOW
 from kvctl.cli.parameters import Parameter
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag
-from kvctl.text.stems import split_words
+from kvctl.text.stems import split_words, word_stems
 from kvctl_node.config.suggestions import closest_matches
 
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
@@ -29,8 +30,7 @@ _PREFIX_COMMANDS = ("scan", "watch", "dump", "conflicts")
 _MAIN_OPTIONS_MAX = 6
 _MINOR_WEIGHT = 0.75
 """The weight of a global option or a choice, relative to the command's own options."""
-_HELP_SCORE_MIN = 1.3
-"""The score of a word that is in the help of at most two options."""
+_NEGATIONS = ("no-", "ignore-")
 
 
 def hint_for_option(
@@ -51,6 +51,7 @@ def hint_for_option(
     clusters = (word for word in words if re.fullmatch(r"-[A-Za-z][a-z-]{2,}", word))
     typed = unknown if unknown.startswith("--") else next(clusters, unknown)
     as_value = equivalent_hint(command, "-...") if _may_be_value(unknown, words) else ""
+    usable = _without_given_arguments(typed, parameters, words)
     return (
         equivalent_hint(command, unknown)
         or general
@@ -58,7 +59,7 @@ def hint_for_option(
         or (as_value if typed != unknown else "")
         or _hint_for_misplaced(command, unknown, parameters, words)
         or (_hint_for_letter(typed, parameters) if len(typed) == len("-x") else "")
-        or (_hint_for_name(command, typed, parameters) if len(typed) > len("-x") else "")
+        or (_hint_for_name(command, typed, usable) if len(typed) > len("-x") else "")
         or as_value
         or _list_main_options(command, parameters)
     )
@@ -76,6 +77,21 @@ def own_options(options: Sequence[Parameter]) -> list[Parameter]:
     return [option for option in options if option.flags and option.name not in names]
 
 
+def _without_given_arguments(
+    typed: str, parameters: Sequence[Parameter], words: Sequence[str]
+) -> list[Parameter]:
+    """Omit the positional arguments that `words` already has, unless `typed` is the name of one."""
+    switches = {flag for param in parameters if param.kind is bool for flag in param.flags}
+    count = sum(
+        not word.startswith("-")
+        and (not previous.startswith("-") or previous in switches or "=" in previous)
+        for previous, word in pairwise(["", *words])
+    )
+    given = [param for param in parameters if not param.flags][:count]
+    name = word_stems(typed)
+    return [param for param in parameters if param not in given or word_stems(str(param)) == name]
+
+
 def _list_main_options(command: str, parameters: Sequence[Parameter]) -> str:
     """List the first few options of a command, which are the most important."""
     usage = f"kvctl {command} --help" if command else "kvctl --help"
@@ -89,8 +105,8 @@ def _list_main_options(command: str, parameters: Sequence[Parameter]) -> str:
 def _candidates(parameters: Sequence[Parameter]) -> Iterator[Candidate]:
     for param in parameters:
         is_global = param.name in GlobalOptions.__struct_fields__
-        description, weight = ("", _MINOR_WEIGHT) if is_global else (param.help, 1.0)
-        yield Candidate(str(param), str(param), description, weight)
+        description = param.help if param.flags and not is_global else ""
+        yield Candidate(str(param), str(param), description, _MINOR_WEIGHT if is_global else 1.0)
         for choice in param.choices if param.flags else ():
             yield Candidate(f"{param.flags[0]} {choice}", choice, weight=_MINOR_WEIGHT)
 
@@ -147,7 +163,10 @@ def _hint_for_letter(letter: str, parameters: Sequence[Parameter]) -> str:
 
 
 def _hint_for_name(command: str, typed: str, parameters: Sequence[Parameter]) -> str:
-    """Return the hint for a long option: by name or synonym, by spelling, and then by help."""
+    """Return the hint for a long option: by name or synonym, by spelling, and then by command.
+
+    A word that occurs only in an option's help is no evidence that the user meant that option.
+    """
     name = "-".join(split_words(typed))
     if any(f"--no-{name}" in param.flags for param in parameters):
         return "omit it, because that is the default"
@@ -162,13 +181,11 @@ def _hint_for_name(command: str, typed: str, parameters: Sequence[Parameter]) ->
         return hint
     if name in ("all", "nodes", *SHOW_WORDS.split()):
         return ""  # The command already covers everything that it can.
-    if [match.candidate.text for match in search_commands([name])][:1] == [command]:
-        # The word describes the whole command, as in `metrics --prometheus`, and not one option.
-        matches = [match for match in matches if not match.candidate.text.startswith("-")]
-    described = [match for match in matches if match.is_complete and match.score >= _HELP_SCORE_MIN]
+    if name.startswith(_NEGATIONS):
+        named = []  # A match for only the rest of the name would do the opposite.
     return (
         ("" if index.knows(name) else _suggest(_misspellings(name, parameters)))
-        or _suggest_matches(named or described)
+        or _suggest_matches(named)
         or _hint_for_other_command(command, name)
     )
 
@@ -178,11 +195,16 @@ def _misspellings(name: str, parameters: Sequence[Parameter]) -> list[str]:
     # Compare without the dashes, which would make all options look similar.
     known = [flag[2:] for param in parameters for flag in param.flags if flag.startswith("--")]
     longer = [flag for flag in known if flag.startswith(name) and name]
-    return [f"--{flag}" for flag in longer or closest_matches(name, known, SIMILARITY_CUTOFF)]
+    transposed = [flag for flag in known if sorted(flag) == sorted(name)]
+    flags = longer or closest_matches(name, known, SIMILARITY_CUTOFF) or transposed
+    return [f"--{flag}" for flag in flags]
 
 
 def _hint_for_other_command(command: str, name: str) -> str:
-    """Suggest a harmless command that does what the option says, as for `get --watch`."""
+    """Suggest a command that does what the option says, as for `get --watch`.
+
+    A mere synonym is likely only if both commands are harmless, or if `heal` undoes this one.
+    """
     matches = [
         match
         for match in search_commands(split_words(name))
@@ -190,8 +212,15 @@ def _hint_for_other_command(command: str, name: str) -> str:
     ]
     if not matches or matches[0].candidate.text == command:
         return ""
-    if not command or matches[0].candidate.text == "heal":
+    if not command:
         return describe(matches)
+    is_named = matches[0].candidate.text == name
+    if matches[0].candidate.text == "heal":
+        entry = COMMANDS[command.partition(" ")[0]]
+        is_about_faults = command == "faults" or entry.step_kind == "fault"
+        return describe(matches) if is_named or is_about_faults else ""
+    if not is_harmless(name if is_named else command):
+        return ""
     return describe([match for match in matches if is_harmless(match.candidate.text)])
 
 

@@ -161,6 +161,8 @@ OPTION_SYNONYMS = {
     "replace": "overwrite force",
     "delimiter": "separator sep",
     "step": "interactive slow",
+    "check": "validate lint",
+    "sort": "order",
 }
 
 SHORT_OPTION_WORDS = {

@@ -151,7 +151,23 @@ status --repair             omit it, or use one of: --watch, ...; see `kvctl sta
 status --jsonl              did you mean -o jsonl?
 load --json                 did you mean --format json or -o json?
 autoscale --min 3           use --min with `kvctl autoscale on`
-scan --count                run `kvctl scan --keys-only | wc -l` to count the keys
+dump --count                run `kvctl scan --count` to count the keys
+load --prefix p:            use --key-template 'PREFIX{key}' to add a prefix to each key
+load --from a.csv           pass FILE as an argument, without an option
+load a.csv --from 2         omit it, or use one of: ...; see `kvctl load --help`
+load -q a.csv --from 2      omit it, or use one of: ...; see `kvctl load --help`
+load -o json --from a.csv   pass FILE as an argument, without an option
+put k v --vai n1            did you mean --via?
+run s.toml --validate       did you mean --check?
+run s.toml --dry-run        use --check to find the file's mistakes without running it
+get k --file f              omit it, or use one of: ...; see `kvctl get --help`
+put k v --ignore-ttl        omit it, or use one of: ...; see `kvctl put --help`
+demo outage --check         omit it, or use one of: ...; see `kvctl demo --help`
+put --key k v               pass KEY as an argument, without an option
+put k --input f             omit it, or use one of: ...; see `kvctl put --help`
+kill n1 --count 2           omit it, or use one of: --all, --for; see `kvctl kill --help`
+backup b --prefix p:        omit it, or use ...; see `kvctl backup --help`
+put k v --undo              omit it, or use one of: ...; see `kvctl put --help`
 status --format json        did you mean --output?
 status --Watch              did you mean --watch?
 status -watch               did you mean --watch?

@@ -84,7 +84,6 @@ def test_a_guess_leads_to_a_command(line: str, command: str, kvctl: Command) -> 
         ("put k v --verbose", "--explain"),
         ("put k v --expire 5s", "--ttl"),
         ("get k --stale", "--allow-stale"),
-        ("get k --stderr", "--explain"),  # Only its help has that word.
         ("up --strict", "--mode strict"),
         ("up --replication-factor 2", "--replicas"),
         ("status -w", "--watch"),
