@@ -80,7 +80,8 @@ def recorded_document(recorded: Sequence[bytes], arguments: Sequence[str]) -> An
     """Return a recorded result as JSON output would have shown it, or None if there is none."""
     documents = [msgspec.json.decode(document) for document in recorded]
     lists_node = arguments[0] == "inspect" and any(word.startswith("--node") for word in arguments)
-    if lists_node or arguments[0] in ("events", "scan"):
+    lists_keys = arguments[0] == "scan" and "--count" not in arguments
+    if lists_node or lists_keys or arguments[0] == "events":
         return documents
     return documents[-1] if documents else None
 

@@ -131,7 +131,7 @@ def test_a_saved_context_appears_as_a_shell_variable() -> None:
     [
         *("get k", "get missing", "put k c --via n1", "del k --via n1", "resolve k --value c"),
         *("scan --keys-only", "scan", "where k", "ring", "gossip", "isolate n2", "faults", "hints"),
-        "inspect k",
+        *("inspect k", "scan --count"),
     ],
 )
 def test_the_recorded_result_equals_the_json_output(line: str) -> None:
@@ -143,7 +143,7 @@ def test_the_recorded_result_equals_the_json_output(line: str) -> None:
             return run_on_engine(engine, arguments, b""), recorded
 
     as_text = line.split()
-    as_json = [*as_text, "-o", "jsonl" if as_text[0] == "scan" else "json"]
+    as_json = [*as_text, "-o", "jsonl" if line in ("scan", "scan --keys-only") else "json"]
     expected = run_after_a_conflict(as_json)[0].document(as_json)
     assert expected
     assert recorded_document(run_after_a_conflict(as_text)[1], as_text) == expected
