@@ -107,6 +107,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.schemas.cluster import NodeDocument as NodeDocument
     from kvctl.schemas.cluster import PlaceDocument as PlaceDocument
     from kvctl.schemas.cluster import RangeMoveDocument as RangeMoveDocument
+    from kvctl.schemas.cluster import RefusedConnections as RefusedConnections
     from kvctl.schemas.cluster import SlotDocument as SlotDocument
     from kvctl.schemas.cluster import UnavailableKeyspace as UnavailableKeyspace
     from kvctl.schemas.copies import InspectDocument as InspectDocument
@@ -235,6 +236,7 @@ _EXPORTS = {
         "NodeDocument",
         "PlaceDocument",
         "RangeMoveDocument",
+        "RefusedConnections",
         "SlotDocument",
         "UnavailableKeyspace",
     ),

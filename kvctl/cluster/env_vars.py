@@ -12,6 +12,7 @@ from kvctl.cluster.lifecycle.sidecars import is_serving
 from kvctl.cluster.processes.elsewhere import reject_elsewhere
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
+from kvctl.gateway.runtime_state import read_runtime_state
 from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.ports import check_port
@@ -21,8 +22,8 @@ from kvctl_node.errors import ConfigError
 def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
     """Return `KVCTL_CLUSTER`, `KVCTL_HOME` and the variables of each enabled gateway.
 
-    Raises `NodeStartError` if a gateway is enabled but not running, and `ConfigError` if its
-    settings, password or token cannot be read.
+    Raises `NodeStartError` if a gateway is enabled but not running, or runs with an outdated
+    secret. Raises `ConfigError` if its settings, password or token cannot be read.
     """
     environment = directory.selection()
     for kind in GATEWAYS:
@@ -31,7 +32,13 @@ def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
             if not is_serving(directory, settings, kind):
                 reject_elsewhere(directory)  # That namespace may have its own network too.
                 raise _not_running_error(directory.name, kind, settings.port)
-            environment |= kind.environment(settings.port, kind.access(directory, settings).secret)
+            secret = kind.access(directory, settings).secret
+            if (reported := read_runtime_state(directory, kind)) and not reported.uses(secret):
+                raise NodeStartError(
+                    f"the {kind.label}'s {kind.secret_name} has changed since the gateway started",
+                    hint=f"run `kvctl -c {directory.name} gateway {kind.name}` to apply it",
+                )
+            environment |= kind.environment(settings.port, secret)
         elif (path := kind.settings_path(directory)).exists():
             raise ConfigError(
                 f"cannot read the {kind.label}'s settings in {path}",

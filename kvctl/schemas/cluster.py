@@ -359,6 +359,15 @@ class PlanDocument(Document, kw_only=True):
         )
 
 
+class RefusedConnections(Document):
+    """The connections that a gateway has refused since its process started."""
+
+    unauthenticated: int = 0
+    """Connections that sent a request without a valid password or token."""
+    over_limit: int = 0
+    """Connections that were closed at the connection limit before they could be served."""
+
+
 class GatewayState(Document):
     """The state of one gateway."""
 
@@ -369,6 +378,8 @@ class GatewayState(Document):
     """Whether the gateway requires a password or, for HTTP, a token."""
     pid: int | None
     """Process ID, or null if the gateway is not running."""
+    refused: RefusedConnections = msgspec.field(default_factory=RefusedConnections)
+    """Number of refused connections, by reason."""
 
 
 class GatewayDocument(GatewayState):

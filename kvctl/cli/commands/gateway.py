@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, get_args
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import check_mutually_exclusive
@@ -18,6 +18,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.gateway import peer_auth
 from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.runtime_state import Refusal, describe_refusals
 from kvctl.gateway.settings import HOST, TransactionMode
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import GatewayDocument, GatewayState
@@ -208,7 +209,7 @@ def status(
     run: Invocation,
     gateway: Annotated[GatewayName | None, "GATEWAY", "Gateway to show (default: both)."] = None,
 ) -> ExitCode:
-    """Show the state and port of the gateways.
+    """Show the state and port of the gateways, and the connections that they have refused.
 
     Exits with code 1 if the named gateway is not serving requests. Without a name, exits with code
     1 if no gateway is enabled or an enabled one is not serving requests.
@@ -235,11 +236,21 @@ def _show(
         _row(directory, kind, state, is_failing=kind in failing, is_table=is_table)
         for kind, state in states.items()
     ]
-    show(document, Table(("GATEWAY", "STATE", ">PORT", "AUTH"), rows))
+    columns = ("GATEWAY", "STATE", ">PORT", "AUTH", *([">REFUSED"] if is_table else []))
+    show(document, Table(columns, rows))
+    for kind, state in states.items():
+        _explain_refusals(run, kind, state)
     for problem in failing.values():
         run.out.note(str(problem))
     running = [state.running for state in states.values() if state.port is not None]
     return ExitCode.DONE if running and all(running) and not failing else ExitCode.NO
+
+
+def _explain_refusals(run: Invocation, kind: GatewayKind[Any], state: GatewayDocument) -> None:
+    trusts_owner = kind.trusts_owner(kind.starting_settings(run.builtin().directory))
+    for reason in get_args(Refusal):
+        if count := getattr(state.refused, reason):
+            run.out.note(describe_refusals(kind, reason, count, trusts_owner=trusts_owner))
 
 
 def _row(
@@ -258,4 +269,5 @@ def _row(
         secret = f"owner or {secret}"
     auth = secret if state.password else no_secret if state.port else "-"
     condition = "failing" if is_failing else "serving" if state.running else "not running"
-    return kind.name, condition, str(state.port or "-"), auth
+    row = kind.name, condition, str(state.port or "-"), auth
+    return (*row, f"{sum(astuple(state.refused)):,}") if is_table else row

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 from msgspec.structs import asdict, replace
 
 from kvctl.cluster.processes.elsewhere import sidecars_elsewhere
@@ -18,6 +19,7 @@ from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError, WaitTimeoutError
 from kvctl.gateway.gateway_types import GATEWAYS, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.runtime_state import read_runtime_state
 from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import (
@@ -27,7 +29,7 @@ from kvctl.processes.discovery import (
 )
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import check_port, is_listening, reserve_port
-from kvctl.schemas.cluster import GatewayDocument
+from kvctl.schemas.cluster import GatewayDocument, RefusedConnections
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 
@@ -115,23 +117,26 @@ def gateway_document(
     is_elsewhere = not processes and kind.sidecar in sidecars_elsewhere(directory)
     # Another release's process may not enforce the generated secret.
     is_outdated = bool(processes) and directory.written_by() != VERSION
+    is_running = settings is not None and (is_elsewhere or is_serving(directory, settings, kind))
+    reported = read_runtime_state(directory, kind) if is_running else None
     return GatewayDocument(
-        running=settings is not None and (is_elsewhere or is_serving(directory, settings, kind)),
+        running=is_running,
         port=settings.port if settings else None,
         password=settings is not None
         and settings.auth
         and not (is_outdated and kind.trusts_owner(settings)),
         pid=processes[0].pid if processes else None,
+        refused=msgspec.convert(reported.refused if reported else {}, RefusedConnections),
     )
 
 
 def set_gateway(
     state: LockedState, settings: SettingsT | None, kind: GatewayKind[Any] = REDIS
 ) -> None:
-    """Start a gateway, or restart it if its settings differ. Stop it if `settings` is None.
+    """Start a gateway, or restart it if its settings or its secret have changed.
 
-    Port 0 keeps the port of a running gateway, and otherwise chooses a free one and saves it.
-    Raises `ConfigError`, `PortTakenError` or `NodeStartError`.
+    Stop it if `settings` is None. Port 0 keeps the port of a running gateway, and otherwise chooses
+    a free one and saves it. Raises `ConfigError`, `PortTakenError` or `NodeStartError`.
     """
     running = find_gateway(state.directory.path, kind)
     current = kind.read_settings(state.directory)
@@ -141,12 +146,14 @@ def set_gateway(
         with reserve_port(state.directory, HOST) as port:
             set_gateway(state, replace(settings, port=current.port if current else port), kind)
         return
-    # Another release's process may not enforce the same settings.
-    if settings is not None and settings == current and not state.is_from_other_release():
-        return
     if settings is not None:  # validate before changing anything
         kind.check(settings)
-        kind.access(state.directory, settings)
+        secret = kind.access(state.directory, settings).secret
+        reported = read_runtime_state(state.directory, kind)
+        # Another release's process may not enforce the same settings.
+        is_current = settings == current and not state.is_from_other_release()
+        if is_current and reported is not None and reported.uses(secret):
+            return
         if current is None or current.port != settings.port:
             check_port(HOST, settings.port, kind.label)
     terminate_processes(running, grace_s=_GRACE_S)

@@ -12,7 +12,8 @@ from kvctl.cli.commands import gateway
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.lifecycle import sidecars
 from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind
-from kvctl.gateway.settings import GatewaySettings
+from kvctl.gateway.runtime_state import RuntimeState, state_path
+from kvctl.gateway.settings import GatewaySettings, save_settings
 from kvctl.paths import ClusterDirectory
 from tests.cli.cli_run import Command
 
@@ -109,3 +110,18 @@ def test_status_succeeds_only_if_every_enabled_gateway_is_serving(
     document = kvctl("gateway", "status", "-o", "json").document
     assert (document["port"], document["running"]) == (7101, True)
     assert (document["http"]["port"], document["http"]["running"]) == (7102, False)
+
+
+def test_status_shows_refused_connections_while_the_gateway_runs(
+    kvctl: Command, shop: ClusterDirectory, serving: set[GatewayKind[Any]]
+) -> None:
+    kvctl("gateway", "redis")
+    state = replace(RuntimeState.using(b""), refused={"unauthenticated": 3, "over_limit": 4})
+    save_settings(state_path(shop, REDIS), state)
+    table = kvctl("gateway", "status", "-o", "table")
+    assert (table.code, table.text.split()[-1]) == (0, "7")
+    assert "3 connections without a valid password; send" in " ".join(table.stderr.split())
+    assert kvctl("gateway", "status", "-o", "plain").text == "redis\tserving\t6379\ta password\n"
+    serving.clear()
+    refused = kvctl("gateway", "status", "-o", "json").document["refused"]
+    assert refused == {"unauthenticated": 0, "over_limit": 0}

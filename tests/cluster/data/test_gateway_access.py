@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import psutil
 import pytest
 
-from kvctl import Cluster, GatewaySettings, HttpGatewaySettings
+from kvctl import Cluster, GatewaySettings, HttpGatewaySettings, NodeStartError
 from tests.support.other_user import connect_as_other_user, linux_only
+from tests.support.waiting import wait_until
 
 pytestmark = [linux_only, pytest.mark.slow]
 
@@ -94,3 +96,72 @@ def test_another_user_cannot_write_by_closing_at_once(cluster: Cluster) -> None:
             process.resume()
         for _ in range(5):
             assert exchange(connect_as_owner(gateway.port), read).split()[-1] == "mine"
+
+
+@pytest.mark.parametrize(
+    ("name", "requests"),
+    [
+        ("redis", ["PING\n", "", "SET a 1\nSET b 1\n", "*2\r\n$3\r\nDEL\r\n$99999\r\n"]),
+        ("http", [http("GET /health"), "", http("PUT /kv/a"), http("DELETE /kv/diary")]),
+    ],
+    ids=["redis", "http"],
+)
+def test_a_write_from_a_closed_connection_is_counted_and_logged(
+    cluster: Cluster, name: str, requests: list[str]
+) -> None:
+    if name == "redis":
+        cluster.set_gateway(None)
+        cluster.set_gateway(GatewaySettings(port=0))
+        describe, log = cluster.gateway, cluster.directory.path / "deferred-gateway.log"
+    else:
+        cluster.set_http_gateway(None)
+        cluster.set_http_gateway(HttpGatewaySettings(port=0))
+        describe, log = cluster.http_gateway, cluster.directory.path / "deferred-http-gateway.log"
+    log.write_text("")
+    gateway = describe()
+    process = psutil.Process(gateway.pid)
+    process.suspend()
+    try:
+        for request in requests:
+            with connect_as_owner(gateway.port) as connection:
+                connection.sendall(request.encode())
+    finally:
+        process.resume()
+    wait_until(lambda: "wait for the reply before closing" in log.read_text())
+    wait_until(lambda: describe().refused.unauthenticated >= 2)
+    assert describe().refused.unauthenticated == 2  # The probes do not count.
+
+
+@pytest.mark.parametrize("name", ["redis", "http"])
+def test_starting_a_gateway_again_applies_a_changed_secret(
+    cluster: Cluster, tmp_path: Path, name: str
+) -> None:
+    file = tmp_path / "secret"
+
+    def start() -> int | None:
+        if name == "redis":
+            cluster.set_gateway(GatewaySettings(port=0, password_file=str(file)))
+            return cluster.gateway().pid
+        cluster.set_http_gateway(HttpGatewaySettings(port=0, token_file=str(file)))
+        return cluster.http_gateway().pid
+
+    def accepts(secret: str) -> bool:
+        if name == "redis":
+            return "+OK" in exchange(connect_as_owner(cluster.gateway().port), f"AUTH {secret}\n")
+        request = http("GET /kv/diary", f"Authorization: Bearer {secret}")
+        return exchange(connect_as_owner(cluster.http_gateway().port), request).endswith("mine")
+
+    try:
+        file.write_text("old\n")
+        pid = start()
+        file.write_text("old\nonly the first line counts\n")
+        assert start() == pid
+        file.write_text("new\n")
+        with pytest.raises(NodeStartError, match="has changed"):
+            cluster.environment()
+        start()
+        assert (accepts("old"), accepts("new")) == (False, True)
+        assert "new" in "".join(cluster.environment().values())
+    finally:
+        cluster.set_gateway(GatewaySettings(port=0))
+        cluster.set_http_gateway(HttpGatewaySettings(port=0))

@@ -2,8 +2,8 @@
 
 The path of a `PUT /kv/{key}` request:
 
-1. `server` accepts the connection, and enforces the limits on connections and stalled clients.
-   `overflow` responds on the connections that exceed the limit.
+1. `acceptor` accepts the connection, and `server` enforces the limits on connections and stalled
+   clients. `overflow` responds on the connections that exceed the limit.
 2. `access` rejects requests from web pages, and requests without the token.
 3. `routes` selects the operation, and `inputs` parses its key, query parameters and body.
    `preconditions` handles `If-Match` and `If-None-Match`.

@@ -11,26 +11,27 @@ from typing import Final
 
 from kvctl.extensions.gateways.http.responses import error_response
 from kvctl_node.errors import OverloadedError
-from kvctl_node.runtime.fd_limits import has_spare_fds
 
 OVERFLOW_MESSAGE: Final = "the gateway has too many open connections; the request was not applied"
 _HEAD: Final = b"HEAD "
-_SPARE_FDS: Final = 16
-"""With fewer free file descriptors, a rejected connection does not wait for its client."""
 
 
 class RejectedConnection(asyncio.Protocol):
     """A protocol that takes over a transport, and closes it within `timeout_s`.
 
     It responds once a request begins, because some clients treat an earlier response as an error.
+    It is a member of `rejected` until it is closed.
     """
 
-    def __init__(self, transport: asyncio.Transport, timeout_s: float) -> None:
+    def __init__(
+        self, transport: asyncio.Transport, timeout_s: float, rejected: set[RejectedConnection]
+    ) -> None:
+        self._rejected = rejected
+        rejected.add(self)
         self._transport = transport
         self._has_responded = False
         self._request_start = b""
-        delay_s = timeout_s if has_spare_fds(_SPARE_FDS) else 0.0
-        self._deadline = asyncio.get_running_loop().call_later(delay_s, self._close)
+        self._deadline = asyncio.get_running_loop().call_later(timeout_s, self._close)
         transport.set_protocol(self)
 
     def respond(self) -> None:
@@ -51,6 +52,7 @@ class RejectedConnection(asyncio.Protocol):
             self.respond()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._rejected.discard(self)
         self._deadline.cancel()
 
     def _close(self) -> None:

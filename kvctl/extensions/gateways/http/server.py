@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from functools import partial
+from http import HTTPStatus
 from typing import Final
 
 from aiohttp import web
@@ -20,11 +21,14 @@ from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
 
 from kvctl.errors import ClusterNotFoundError, ExitCode, exit_code_of
 from kvctl.extensions.gateways.error_log import ErrorLog
+from kvctl.extensions.gateways.http.acceptor import ACCEPTOR_FDS, Acceptor
 from kvctl.extensions.gateways.http.overflow import OVERFLOW_MESSAGE, RejectedConnection
 from kvctl.extensions.gateways.http.responses import HttpError, error_response
 from kvctl.extensions.gateways.http.routes import MANAGEMENT_PATHS, HttpApi, PagingClient
+from kvctl.extensions.gateways.refusals import RefusalReporter
 from kvctl.gateway.gateway_types import HTTP
-from kvctl.gateway.settings import BACKLOG, listen
+from kvctl.gateway.runtime_state import Refusal
+from kvctl.gateway.settings import listen
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.gateway_files import POLL_INTERVAL_S, PlanFollower
 from kvctl.tcp_faults.interceptor import Interceptors, reset_transport
@@ -34,6 +38,8 @@ from kvctl_node.runtime.faults.shared_counts import SharedCounts
 from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 
 CONNECTIONS_MAX: Final = 1024
+_SOCKETS_MAX: Final = 16 * CONNECTIONS_MAX
+"""The limit on open connections plus the rejected ones that wait for their client."""
 IDLE_TIMEOUT_S: Final = 3630.0
 """The time after which an idle connection is closed, which is also aiohttp's default.
 
@@ -59,23 +65,24 @@ async def _run(directory: ClusterDirectory) -> None:
     settings, config = HTTP.read_settings(directory), directory.load()
     if settings is None:
         return
-    connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
+    connections = Connections(
+        _reserve_sockets(len(config.nodes)), SharedCounts(directory.path).claim
+    )
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(PagingClient(config, directory.keys))
         access = HTTP.access(directory, settings)
         api = HttpApi(client, config, access=access, allow_stale=settings.allow_stale)
-        connections = _Connections(SharedCounts(directory.path).claim)
+        refusals = RefusalReporter(directory, HTTP, access)
+        connections.on_refusal = refusals.add
         connections.error_log = ErrorLog(directory, HTTP.name)
         plan = PlanFollower(directory, HTTP.name, connections.discard_requests)
         connections.follow(plan)
-        server = await start_server(
-            api, listen(settings.port), connections_max=connections_max, connections=connections
-        )
-        stack.callback(server.close)
+        stack.callback(start_server(api, listen(settings.port), connections).close)
         while True:
             for _ in range(round(_CONFIG_POLL_S / POLL_INTERVAL_S)):
                 await asyncio.sleep(POLL_INTERVAL_S)
                 connections.follow(plan)
+                refusals.report()
             try:
                 config = directory.load()
             except ClusterNotFoundError:
@@ -85,13 +92,25 @@ async def _run(directory: ClusterDirectory) -> None:
                 client = await stack.enter_async_context(PagingClient(config, directory.keys))
                 api.use_client(client)
             api.config = config
+            connections.sockets_max = _reserve_sockets(len(config.nodes))
 
 
-class _Connections:
+def _reserve_sockets(nodes: int) -> int:
+    """Return how many client sockets fit beside the gateway's own files."""
+    return reserve_connection_fds(_SOCKETS_MAX, client_fd_budget(nodes) + ACCEPTOR_FDS)
+
+
+class Connections:
     """The open connections, and the client faults that apply to them."""
 
-    def __init__(self, claim: Claim | None = None) -> None:
+    def __init__(
+        self, sockets_max: int, claim: Claim | None = None, *, open_max: int = CONNECTIONS_MAX
+    ) -> None:
+        self.sockets_max = sockets_max
+        self._open_max = open_max
         self.open: set[_Connection] = set()
+        self._rejected: set[RejectedConnection] = set()
+        self.on_refusal: Callable[[Refusal], None] = lambda reason: None
         self.interceptors = Interceptors(claim)
         self.handlers: set[asyncio.Task[None]] = set()
         """The tasks that are running a request, even if its client has disconnected."""
@@ -109,35 +128,37 @@ class _Connections:
         for task in self.handlers:
             task.cancel()
 
-    def evict_idle(self) -> bool:
-        """Close the connection that has been idle the longest. Return False if none is idle."""
+    def make_room(self) -> bool:
+        """At the limit, evict the connection that has been idle the longest.
+
+        Return False if there is no room for a new connection.
+        """
+        if len(self.open) < min(self._open_max, self.sockets_max):
+            return True
         idle = [connection for connection in self.open if connection.is_idle]
         if not idle:
             return False
         min(idle, key=lambda connection: connection.used_at_s).evict()
         return True
 
+    def reject(self, transport: asyncio.Transport, timeout_s: float) -> RejectedConnection:
+        """Take over an excess connection. It waits for its client only if descriptors are spare."""
+        can_wait = self._open_max + len(self._rejected) < self.sockets_max
+        return RejectedConnection(transport, timeout_s if can_wait else 0.0, self._rejected)
+
     def follow(self, plan: PlanFollower) -> None:
         self.interceptors.update(plan.poll(), self.open)
         plan.report(self.interceptors.faults.hits())
 
 
-async def start_server(
-    api: HttpApi,
-    listener: socket.socket,
-    *,
-    connections_max: int,
-    connections: _Connections | None = None,
-) -> asyncio.Server:
+def start_server(api: HttpApi, listener: socket.socket, connections: Connections) -> Acceptor:
     """Start serving `api` on a listening socket."""
-    connections = connections or _Connections()
     manager = web.Server(partial(_handle, api, connections))
-    protocol = partial(_Connection, manager, api, connections, connections_max)
-    return await asyncio.get_running_loop().create_server(protocol, sock=listener, backlog=BACKLOG)
+    return Acceptor(listener, partial(_Connection, manager, api, connections))
 
 
 async def _handle(
-    api: HttpApi, connections: _Connections, request: web.BaseRequest
+    api: HttpApi, connections: Connections, request: web.BaseRequest
 ) -> web.StreamResponse:
     assert isinstance(request.protocol, _Connection)
     connections.handlers.add(task := request.task)
@@ -151,6 +172,9 @@ async def _handle(
         except StoreError as error:
             response = error_response(error)
             connections.log_error(request, error, response.status)
+            if response.status == HTTPStatus.UNAUTHORIZED and not request.protocol.was_refused:
+                request.protocol.was_refused = True
+                connections.on_refusal("unauthenticated")
         if is_counted:
             await _count_message(request, lambda: faults.replies)
     finally:
@@ -187,9 +211,7 @@ class _Connection(web.RequestHandler):
     _socket_transport: asyncio.Transport
     """The transport without any fault interceptor, which `transport` may be."""
 
-    def __init__(
-        self, manager: web.Server, api: HttpApi, connections: _Connections, connections_max: int
-    ) -> None:
+    def __init__(self, manager: web.Server, api: HttpApi, connections: Connections) -> None:
         super().__init__(
             manager,
             loop=asyncio.get_running_loop(),
@@ -203,10 +225,11 @@ class _Connection(web.RequestHandler):
             access_log=None,  # type: ignore[arg-type]
         )
         self._connections = connections
-        self._connections_max = connections_max
         self._access = api.access
         self.is_trusted = False
         """Whether the connection's requests need no token."""
+        self.was_refused = False
+        """Whether a request has lacked a valid token."""
         self._is_at_eof = False
         self._stall_timeout_s = api.stall_timeout_s
         self._header_timer: asyncio.TimerHandle | None = None
@@ -238,13 +261,14 @@ class _Connection(web.RequestHandler):
         assert isinstance(transport, asyncio.Transport)
         self._socket_transport = transport
         connections = self._connections
-        if len(connections.open) < self._connections_max or connections.evict_idle():
+        if connections.make_room():
             self.is_trusted = self._access.trusts(transport.get_extra_info("socket"))
             super().connection_made(transport)
             connections.open.add(self)
             connections.interceptors.intercept(self)
         else:
-            RejectedConnection(transport, self._stall_timeout_s)
+            connections.reject(transport, self._stall_timeout_s)
+            connections.on_refusal("over_limit")
             if connections.error_log is not None:
                 connections.error_log.add("new connection", f"503 {OVERFLOW_MESSAGE}")
 
@@ -252,9 +276,11 @@ class _Connection(web.RequestHandler):
         """Give up an idle connection, with a 503 response in case a request is on its way."""
         self.transport = None  # Otherwise, aiohttp would close it.
         self._socket_transport.get_protocol().connection_lost(None)
-        rejected = RejectedConnection(self._socket_transport, self._stall_timeout_s)
+        rejected = self._connections.reject(self._socket_transport, self._stall_timeout_s)
         if self._request_count:
             rejected.respond()  # The client's pool then discards the connection.
+        else:
+            self._connections.on_refusal("over_limit")
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._connections.open.discard(self)

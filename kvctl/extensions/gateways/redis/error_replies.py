@@ -7,6 +7,7 @@ from typing import Final
 from kvctl.extensions.gateways.error_log import ErrorLog
 from kvctl.extensions.gateways.redis.dispatch import COMMANDS
 from kvctl.extensions.gateways.redis.resp_encoder import NO_SCRIPT, UnsupportedReply, label
+from kvctl.extensions.gateways.redis.session import RedisSession
 
 _KEYS_MAX: Final = 3
 _SCRIPT_COMMANDS: Final = (b"EVAL", b"EVALSHA", b"SCRIPT")
@@ -19,6 +20,16 @@ _GATEWAY_ERRORS: Final = (
 """Any other reply to a script can quote its source, its arguments or the data that it has read."""
 _PROBE: Final = [b"CLIENT", b"MAINT_NOTIFICATIONS"]
 """redis-py sends this on every connection, and expects that it may fail."""
+
+
+def is_refusal(session: RedisSession, arguments: list[bytes] | None, reply: bytes) -> bool:
+    """Return True if an error reply is due to a missing or wrong password.
+
+    PING does not count, because health checks send it without a password.
+    """
+    if arguments is None:  # Until a client has authenticated, the parser rejects large values.
+        return not session.authenticated
+    return reply.startswith((b"-NOAUTH ", b"-WRONGPASS ")) and arguments[0].upper() != b"PING"
 
 
 def log_error_reply(log: ErrorLog, arguments: list[bytes] | None, reply: bytes) -> None:

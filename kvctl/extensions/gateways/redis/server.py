@@ -31,13 +31,15 @@ from kvctl.extensions.gateways.error_log import ErrorLog
 from kvctl.extensions.gateways.redis.command_context import GatewayContext
 from kvctl.extensions.gateways.redis.counted_faults import NOT_YET, apply_counted_faults
 from kvctl.extensions.gateways.redis.dispatch import COMMANDS, dispatch
-from kvctl.extensions.gateways.redis.error_replies import log_error_reply
+from kvctl.extensions.gateways.redis.error_replies import is_refusal, log_error_reply
 from kvctl.extensions.gateways.redis.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.extensions.gateways.redis.resp_encoder import error
 from kvctl.extensions.gateways.redis.resp_parser import FrameError
 from kvctl.extensions.gateways.redis.script_worker import ScriptWorker
 from kvctl.extensions.gateways.redis.session import CONNECTIONS_MAX, RedisSession
+from kvctl.extensions.gateways.refusals import RefusalReporter
 from kvctl.gateway.gateway_types import REDIS
+from kvctl.gateway.runtime_state import Refusal
 from kvctl.gateway.settings import GatewaySettings, listen
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.faulty_socket import FaultySocket
@@ -66,6 +68,11 @@ def _new_client(
     )
 
 
+def _reserve_connections(config: ClusterConfig) -> int:
+    """Return how many connections fit beside the gateway's own files."""
+    return reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
+
+
 def run_gateway(directory: ClusterDirectory) -> None:
     """Serve until the cluster is stopped or removed. Raise `StoreError` if startup fails."""
     settings, config = REDIS.read_settings(directory), directory.load()
@@ -73,7 +80,8 @@ def run_gateway(directory: ClusterDirectory) -> None:
         return
     REDIS.check(settings)
     access = REDIS.access(directory, settings)
-    connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
+    connections_max = _reserve_connections(config)
+    refusals = RefusalReporter(directory, REDIS, access)
     selector = selectors.DefaultSelector()
     script_worker = ScriptWorker(selector)
     if settings.scripts:
@@ -102,26 +110,40 @@ def run_gateway(directory: ClusterDirectory) -> None:
             gateway.scripts, gateway.script_worker = {}, script_worker
         server = GatewayServer(gateway, listener, selector, connections_max=connections_max)
         server.on_error = partial(log_error_reply, ErrorLog(directory, REDIS.name))
+        server.on_refusal = refusals.add
         server.faults = ClientFaults(SharedCounts(directory.path).claim)
         plan = PlanFollower(directory, REDIS.name, discard_requests)
         server.set_faults(plan.poll())
-        next_poll_at = next_reload_at = time.monotonic()
-        gc_schedule = GcScheduler()
-        gc_schedule.begin()
-        while True:
-            server.run_once()
-            gc_schedule.after_turn(idle=server.is_idle)
-            if (now := time.monotonic()) < next_poll_at:
-                continue
-            next_poll_at = now + POLL_INTERVAL_S
-            server.set_faults(plan.poll())
-            plan.report(server.faults.hits())
-            if now >= next_reload_at:
-                next_reload_at = now + _CONFIG_POLL_S
-                try:
-                    gateway.config = directory.load()
-                except ClusterNotFoundError:
-                    return
+        _serve(directory, gateway, server, plan, refusals)
+
+
+def _serve(
+    directory: ClusterDirectory,
+    gateway: GatewayContext,
+    server: GatewayServer,
+    plan: PlanFollower,
+    refusals: RefusalReporter,
+) -> None:
+    """Run the event loop, and follow the cluster's files until the cluster is removed."""
+    next_poll_at = next_reload_at = time.monotonic()
+    gc_schedule = GcScheduler()
+    gc_schedule.begin()
+    while True:
+        server.run_once()
+        gc_schedule.after_turn(idle=server.is_idle)
+        if (now := time.monotonic()) < next_poll_at:
+            continue
+        next_poll_at = now + POLL_INTERVAL_S
+        server.set_faults(plan.poll())
+        plan.report(server.faults.hits())
+        refusals.report()
+        if now >= next_reload_at:
+            next_reload_at = now + _CONFIG_POLL_S
+            try:
+                gateway.config = directory.load()
+            except ClusterNotFoundError:
+                return
+            server.connections_max = _reserve_connections(gateway.config)
 
 
 RECEIVE_BYTES: Final = 64 * 1024
@@ -157,7 +179,7 @@ class GatewayServer:
     ) -> None:
         self._gateway = gateway
         self._listener = listener
-        self._connections_max = connections_max
+        self.connections_max = connections_max
         self._selector = selector or selectors.DefaultSelector()
         self._selector.register(listener, _READ, None)
         self._connections: dict[int, RedisConnection] = {}
@@ -165,7 +187,10 @@ class GatewayServer:
         self._busy: dict[int, RedisConnection] = {}
         """Connections that have incomplete or unsent replies."""
         self.on_error: Callable[[list[bytes] | None, bytes], None] | None = None
-        """The `on_error` of each new connection."""
+        """Called with each command that fails, and its error reply."""
+        self.on_refusal: Callable[[Refusal], None] = lambda reason: None
+        self._refused: set[int] = set()
+        """The open connections that have been counted as unauthenticated."""
         self.faults = ClientFaults()
         self._faulty: dict[int, RedisConnection] = {}
         """Connections that have a `FaultySocket`."""
@@ -265,7 +290,8 @@ class GatewayServer:
         sock.setblocking(False)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if len(self._connections) >= self._connections_max:
+            if len(self._connections) >= self.connections_max:
+                self.on_refusal("over_limit")
                 sock.send(error("max number of clients reached"))
                 sock.close()
                 return
@@ -276,11 +302,19 @@ class GatewayServer:
         number = self._gateway.connections_accepted
         is_trusted = self._gateway.access.trusts(sock)
         connection = RedisConnection(sock, number, f"{host}:{port}", is_trusted=is_trusted)
-        connection.on_error = self.on_error
+        connection.on_error = partial(self._report_error, number)
         self._connections[number] = self._gateway.sessions[number] = connection
         self._selector.register(sock, _READ, connection)
         if self.faults:
             self._wrap(connection)
+
+    def _report_error(self, number: int, arguments: list[bytes] | None, reply: bytes) -> None:
+        if self.on_error is not None:
+            self.on_error(arguments, reply)
+        connection = self._connections.get(number)
+        if connection and number not in self._refused and is_refusal(connection, arguments, reply):
+            self._refused.add(number)
+            self.on_refusal("unauthenticated")
 
     def _read(self, connection: RedisConnection) -> None:
         try:
@@ -379,6 +413,7 @@ class GatewayServer:
         connection.socket.close()
         number = connection.id
         del self._connections[number]
+        self._refused.discard(number)
         self._busy.pop(number, None)
         self._faulty.pop(number, None)
         del self._gateway.sessions[number]

@@ -6,9 +6,11 @@ The tests use a real server and a stub client.
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
+import socket
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from typing import Any, NamedTuple
 from unittest.mock import AsyncMock, Mock
 
@@ -16,7 +18,7 @@ import pytest
 
 from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.gateways.http.routes import HttpApi
-from kvctl.extensions.gateways.http.server import HEADER_BYTES_MAX, start_server
+from kvctl.extensions.gateways.http.server import HEADER_BYTES_MAX, Connections, start_server
 from kvctl.gateway.settings import HOST, Access, listen
 from kvctl_node.config.sections import LimitsConfig
 from kvctl_node.errors import (
@@ -47,13 +49,16 @@ class Gateway:
         config = Mock(limits=LimitsConfig(value_bytes_max=VALUE_BYTES_MAX), partitions=8)
         config.name, config.names = "shop", ("n1", "n2")
         self.api = HttpApi(self.client, config, access=Access(b"secret"))
+        self.refusals: list[str] = []
 
     @asynccontextmanager
-    async def serving(self, connections_max: int = 8) -> AsyncIterator[int]:
+    async def serving(self, connections_max: int = 8, sockets_max: int = 100) -> AsyncIterator[int]:
         listener = listen(0)
-        server = await start_server(self.api, listener, connections_max=connections_max)
-        async with server, asyncio.timeout(DEADLINE_S):
-            yield listener.getsockname()[1]
+        connections = Connections(sockets_max, open_max=connections_max)
+        connections.on_refusal = self.refusals.append
+        with closing(start_server(self.api, listener, connections)):
+            async with asyncio.timeout(DEADLINE_S):
+                yield listener.getsockname()[1]
 
     def send(self, text: str) -> Reply | None:
         """Send raw text, and return the response, or None if the server just disconnects."""
@@ -343,19 +348,42 @@ def test_every_connection_of_a_burst_learns_its_outcome(gateway: Gateway) -> Non
     statuses = [reply and reply.status for reply in asyncio.run(exchange())]
     assert set(statuses) == {200, 503}
     assert statuses.count(200) == gateway.client.put.await_count
+    assert gateway.refusals == ["over_limit"] * statuses.count(503)
+
+
+def test_a_connection_without_the_token_is_counted_once(rejecting: Gateway) -> None:
+    async def exchange() -> None:
+        async with rejecting.serving() as port, Clients(port) as clients:
+            client = await clients.connect()
+            for _ in range(2):
+                client.writer.write(f"{PUT.replace('secret', 'wrong')}\r\n".encode())
+                reply = await read_reply(client.reader)
+                assert reply is not None and reply.status == 401
+
+    asyncio.run(exchange())
+    assert rejecting.request("GET /nothing").status == 404
+    assert rejecting.refusals == ["unauthenticated"]
+
+
+def test_accepting_resumes_after_a_shortage_of_descriptors(
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail_once(_: socket.socket) -> None:
+        monkeypatch.undo()
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr(socket.socket, "accept", fail_once)
+    assert gateway.request("PUT /kv/a") == (200, {})
 
 
 @pytest.mark.parametrize("has_spare_fds", [True, False])
 def test_a_rejected_connection_is_closed_even_if_it_sends_nothing(
-    rejecting: Gateway, monkeypatch: pytest.MonkeyPatch, has_spare_fds: bool
+    rejecting: Gateway, has_spare_fds: bool
 ) -> None:
     async def exchange() -> bytes:
-        async with rejecting.serving(connections_max=0) as port, Clients(port) as clients:
+        async with rejecting.serving(0, int(has_spare_fds)) as port, Clients(port) as clients:
             return await (await clients.connect()).reader.read()
 
-    monkeypatch.setattr(
-        "kvctl.extensions.gateways.http.overflow.has_spare_fds", lambda _: has_spare_fds
-    )
     rejecting.api.stall_timeout_s = 0.01 if has_spare_fds else 2 * DEADLINE_S
     assert asyncio.run(exchange()).startswith(b"HTTP/1.1 503")
 
