@@ -34,37 +34,48 @@ from kvctl_node.protocol.events import (
     HintStored,
     KeyEvent,
     MapLearned,
+    MemberAlive,
+    MemberDown,
     MemberLeft,
     MemberNewDisk,
+    MemberRefuted,
     MemberSuspected,
     MerkleBuilt,
     MerkleRound,
     NodeEvent,
     NodeStarted,
+    PeerLate,
+    PeerPrompt,
+    PeerReachable,
     PeerUnreachable,
     QuorumChanged,
     ReadRepaired,
+    SiblingCreated,
+    SiblingsSettled,
     WasStalled,
+    types_by_kind,
 )
 
-OUTAGE_KINDS = frozenset(("member_suspected", "member_down", "peer_unreachable"))
-RECOVERY_KINDS = frozenset(("member_alive", "member_refuted", "peer_reachable"))
+OUTAGE_KINDS = frozenset(types_by_kind((MemberSuspected, MemberDown, PeerUnreachable)))
+RECOVERY_KINDS = frozenset(types_by_kind((MemberAlive, MemberRefuted, PeerReachable)))
 _LIVENESS_KINDS = OUTAGE_KINDS | RECOVERY_KINDS
-_STATES = {"member_down": "down", "member_suspected": "suspect", "member_alive": "up"}
+_STATES: dict[type[NodeEvent], str] = {
+    MemberDown: "down",
+    MemberSuspected: "suspect",
+    MemberAlive: "up",
+}
 """The state in which each kind of event leaves a member, most severe first.
 
 Being up takes both a new heartbeat and direct contact, so neither report says that alone.
 """
-PACE_KINDS = frozenset(("peer_late", "peer_prompt"))
+PACE_KINDS = frozenset(types_by_kind((PeerLate, PeerPrompt)))
 EXIT_REASONS = ("connection closed", "stopping")
 """The reasons of `peer_unreachable` that mean that the peer's process has ended."""
 GROUP_GAP_MAX_MS = 10_000
 """The longest gap between consecutive events of a group."""
 
-_GROUPED_ACROSS_KEYS = frozenset(
-    ("sibling_created", "siblings_settled", "copies_brought_home", "read_repaired")
-)
-"""Event kinds that are grouped regardless of which key they refer to."""
+_GroupedAcrossKeys = SiblingCreated | SiblingsSettled | CopiesBroughtHome | ReadRepaired
+"""The events that are grouped regardless of which key they refer to."""
 
 _Counted = HintStored | HintDelivered | CopiesBroughtHome
 """The events whose groups are described by their total count."""
@@ -120,14 +131,14 @@ def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
     """Group related events, and return the groups in the order of their first events."""
     groups: list[EventGroup] = []
     outages: dict[str, _Outage] = {}
-    newest: dict[tuple[str, str], EventGroup] = {}
+    newest: dict[tuple[type[NodeEvent], str], EventGroup] = {}
     for event in events:
         if member := liveness_subject(event):
             group = outages.setdefault(member, _Outage()).group_for(event)
             if not group:  # Hints that follow belong to this outage or recovery.
-                kind = "hint_stored" if event.kind in OUTAGE_KINDS else "hint_delivered"
+                kind = HintStored if event.kind in OUTAGE_KINDS else HintDelivered
                 newest.pop((kind, member), None)
-                newest.pop(("copies_brought_home", ""), None)
+                newest.pop((CopiesBroughtHome, ""), None)
         else:
             subject = _grouping_key(event)
             group = newest.get(subject, []) if subject else []
@@ -140,7 +151,7 @@ def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
 
 
 def _continues(group: EventGroup, event: NodeEvent) -> bool:
-    is_new_setting = event.kind == "quorum_changed" and event.details() != group[-1].details()
+    is_new_setting = isinstance(event, QuorumChanged) and event.details() != group[-1].details()
     return _is_within_gap(group, event) and not is_new_setting
 
 
@@ -149,21 +160,21 @@ def _is_within_gap(group: EventGroup, event: NodeEvent) -> bool:
     return event.at_ms - stalled_ms - group[-1].at_ms <= GROUP_GAP_MAX_MS
 
 
-def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
+def _grouping_key(event: NodeEvent) -> tuple[type[NodeEvent], str] | None:
     """Return the kind and subject by which `event` is grouped, or None if it stands alone."""
-    if event.kind in _GROUPED_ACROSS_KEYS:
-        return event.kind, ""
+    if isinstance(event, _GroupedAcrossKeys):
+        return type(event), ""
     match event:
         case WasStalled():
-            return event.kind, event.node
+            return type(event), event.node
         case NodeStarted():
-            return event.kind, str(event.generation)
+            return type(event), str(event.generation)
         case HintStored() | HintDelivered() | MemberLeft() | MemberNewDisk():
-            return event.kind, event.subject
+            return type(event), event.subject
         case MapLearned():
-            return event.kind, str(event.epoch)
+            return type(event), str(event.epoch)
         case QuorumChanged():
-            return event.kind, event.mode
+            return type(event), event.mode
     return None
 
 
@@ -174,7 +185,7 @@ def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
     """
     if not liveness_subject(group[-1]):
         return group[0] if isinstance(group[0], _Counted) else group[-1]
-    return next((event for kind in _STATES for event in group if event.kind == kind), group[0])
+    return next((event for kind in _STATES for event in of_type(kind, group)), group[0])
 
 
 def describe_events(group: Sequence[NodeEvent]) -> str:
@@ -262,9 +273,9 @@ def split_by_state(group: Sequence[NodeEvent]) -> list[EventGroup]:
 
     Being marked down comes seconds after being suspected, so one node can be in both groups.
     """
-    down = [event for event in group if event.kind == "member_down"]
-    others = [event for event in group if event.kind != "member_down"]
-    decided = {event.node for event in others if event.kind in _STATES}
+    down: EventGroup = [event for event in group if isinstance(event, MemberDown)]
+    others = [event for event in group if not isinstance(event, MemberDown)]
+    decided = {event.node for event in others if type(event) in _STATES}
     parts = (
         [event for event in others if event.node in decided],
         [event for event in others if event.node not in decided],
@@ -275,16 +286,16 @@ def split_by_state(group: Sequence[NodeEvent]) -> list[EventGroup]:
 
 def liveness_state(group: Sequence[NodeEvent]) -> str:
     """Return the state that the sentence about an outage or a recovery names."""
-    kind = described_event(group).kind
-    if kind in _STATES:
-        return _STATES[kind]
-    return "unreachable" if kind in OUTAGE_KINDS else "heard from again, but not yet up"
+    event = described_event(group)
+    if type(event) in _STATES:
+        return _STATES[type(event)]
+    return "unreachable" if event.kind in OUTAGE_KINDS else "heard from again, but not yet up"
 
 
 def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
     """Summarize several reports. Only the nodes that have reached the state count as reporters."""
-    members, kind = set(map(liveness_subject, group)), described_event(group).kind
-    reporters = {event.node for event in group if event.kind == kind or kind not in _STATES}
+    members, kind = set(map(liveness_subject, group)), type(described_event(group))
+    reporters = {event.node for event in group if type(event) is kind or kind not in _STATES}
     state, reason = liveness_state(group), outage_reason(group)
     summary = f"{state}: {reason}" if reason else state
     verb = "is" if len(members) == 1 else "are"

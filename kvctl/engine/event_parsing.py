@@ -14,7 +14,7 @@ import msgspec
 
 from kvctl.engine.operator_events import OPERATOR_EVENT_KINDS
 from kvctl_node.config.parsing import DECODE_ERRORS
-from kvctl_node.protocol.events import COMMON_FIELDS, EVENT_KINDS, NodeEvent
+from kvctl_node.protocol.events import COMMON_FIELDS, EVENT_KINDS, FaultSet, NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 
 ALL_EVENT_KINDS = EVENT_KINDS | OPERATOR_EVENT_KINDS
@@ -58,9 +58,9 @@ def convert_event(document: Mapping[str, Any]) -> NodeEvent:
     header, clock = msgspec.convert(document, _Header), _sanitize_clock(document.get("clock"))
     fields = {**document, "clock": clock}
     try:
-        if header.kind == "fault_set":
-            fields["fault"] = _fault_fields(document)
         if event_type := ALL_EVENT_KINDS.get(header.kind):
+            if event_type is FaultSet:
+                fields["fault"] = _fault_fields(document)
             return msgspec.convert(fields, event_type)
     except msgspec.ValidationError:
         pass

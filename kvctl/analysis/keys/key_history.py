@@ -25,7 +25,15 @@ from kvctl.analysis.keys.write_clock import Dot, Numbering, WriteClock, clock_of
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
 from kvctl_node.causality.causal_context import split_actor
-from kvctl_node.protocol.events import KeyWritten, NodeEvent
+from kvctl_node.protocol.events import (
+    ClockTruncated,
+    CopyLost,
+    KeyBatch,
+    KeyWritten,
+    NodeEvent,
+    ReadRepaired,
+    TombstoneReaped,
+)
 
 
 class Write(WriteClock, frozen=True, kw_only=True):
@@ -180,7 +188,7 @@ def trace_history(events: Iterable[NodeEvent]) -> list[WriteEffect]:
         current = lifetimes[-1]
         if isinstance(event, KeyWritten):
             current.append(event)
-        elif event.kind == "tombstone_reaped" and current and current[-1].op == "del":
+        elif isinstance(event, TombstoneReaped) and current and current[-1].op == "del":
             lifetimes.append([])
     return [effect for writes in lifetimes for effect in trace_effects(extract_writes(writes))]
 
@@ -369,18 +377,13 @@ def _describe_cut(write: Write, other: Write) -> str:
     return ""
 
 
-_REPLICATION_KINDS = frozenset(
-    (
-        *("hint_stored", "hint_delivered", "read_repaired", "keys_repaired"),
-        *("tombstone_reaped", "clock_truncated", "copy_lost"),
-    )
-)
-"""The event kinds that describe what happened to a key's records between writes."""
+_ReplicationEvent = KeyBatch | ReadRepaired | ClockTruncated | CopyLost
+"""The events that describe what happened to a key's records between writes."""
 
 
 def describe_replication_event(event: NodeEvent) -> str:
     """Describe an event that affected the key's replicas, or return "" for any other event."""
-    return f"{describe_events([event])}." if event.kind in _REPLICATION_KINDS else ""
+    return f"{describe_events([event])}." if isinstance(event, _ReplicationEvent) else ""
 
 
 def history_entries(events: Sequence[NodeEvent]) -> list[tuple[int, str]]:

@@ -18,15 +18,18 @@ from kvctl.analysis.event_format import describe_events
 from kvctl.analysis.keys.key_history import history_entries, parse_write
 from kvctl.analysis.keys.log_gaps import LogGaps
 from kvctl_node.protocol.events import (
+    CopyLost,
     HintDelivered,
     HintStored,
     KeyBatch,
     KeyEvent,
+    KeysRepaired,
     KeyWritten,
     NodeEvent,
+    RebuildFinished,
+    RebuildStarted,
 )
 
-_REBUILD_KINDS = ("rebuild_started", "rebuild_finished")
 _by_time = attrgetter("at_ms")
 
 
@@ -56,7 +59,7 @@ class KeyLog:
         self._gaps.add(event)
         if mentions_key(event, self._key):
             insort(self.events, event, key=_by_time)
-        elif event.kind in _REBUILD_KINDS or _count_unnamed(event):
+        elif isinstance(event, RebuildStarted | RebuildFinished) or _count_unnamed(event):
             insort(self._others, event, key=_by_time)
         else:
             return False
@@ -69,7 +72,11 @@ class KeyLog:
 
     def timeline(self) -> list[NodeEvent]:
         """Return the key's events, and the rebuilds of the nodes that held it."""
-        rebuilds = [event for event in self._follow().selected if event.kind in _REBUILD_KINDS]
+        rebuilds = [
+            event
+            for event in self._follow().selected
+            if isinstance(event, RebuildStarted | RebuildFinished)
+        ]
         return list(heapq.merge(self.events, rebuilds, key=_by_time))
 
     def notes(self) -> list[str]:
@@ -84,7 +91,7 @@ class KeyLog:
         for event in heapq.merge(self.events, self._others, key=_by_time):
             if mentions_key(event, self._key):
                 whereabouts.on_key_event(event)
-            elif event.kind in _REBUILD_KINDS:
+            elif isinstance(event, RebuildStarted | RebuildFinished):
                 whereabouts.on_rebuild(event)
             else:
                 whereabouts.on_batch(event)
@@ -118,16 +125,16 @@ class _Whereabouts:
             holders |= {primary: holder for holder, primary in write.hinted.items()}
             for primary, holder in holders.items():
                 self._expect_hint(holder, primary)
-        elif event.kind == "hint_stored":
+        elif isinstance(event, HintStored):
             self._expect_hint(event.node, target)
-        elif event.kind == "hint_delivered":
+        elif isinstance(event, HintDelivered):
             self._behind.discard(target)
             if (earlier := self._hints.pop((event.node, target), None)) is not None:
                 self.selected.remove(earlier)
-        elif event.kind == "keys_repaired":
+        elif isinstance(event, KeysRepaired):
             self._involved.update(_ends(event))
             self._behind.difference_update(_ends(event))
-        elif event.kind == "copy_lost":
+        elif isinstance(event, CopyLost):
             self._behind.add(event.node)
 
     def _expect_hint(self, holder: str, target: str) -> None:
@@ -137,11 +144,11 @@ class _Whereabouts:
 
     def on_rebuild(self, event: NodeEvent) -> None:
         """Follow the start or the end of any node's rebuild."""
-        if event.kind == "rebuild_started" and event.node in self._involved:
+        if isinstance(event, RebuildStarted) and event.node in self._involved:
             self._rebuilding.add(event.node)
             self._behind.add(event.node)
             self.selected.append(event)
-        elif event.kind == "rebuild_finished" and event.node in self._rebuilding:
+        elif isinstance(event, RebuildFinished) and event.node in self._rebuilding:
             self._rebuilding.remove(event.node)
             self._behind.discard(event.node)
             self.selected.append(event)
@@ -159,7 +166,7 @@ class _Whereabouts:
             if not event.queued:
                 del self._hints[hint]
                 self._behind.discard(hint[1])
-        elif event.kind == "keys_repaired" and self._involved.issuperset(ends := _ends(event)):
+        elif isinstance(event, KeysRepaired) and self._involved.issuperset(ends := _ends(event)):
             if self._behind.intersection(ends):
                 self.selected.append(event)
             self._behind.difference_update(ends)

@@ -26,11 +26,11 @@ from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names, summarize_list
 from kvctl_node.membership.failure_detector import window_ms
-from kvctl_node.protocol.events import MemberSuspected, NodeEvent
+from kvctl_node.protocol.events import MemberAlive, MemberDown, MemberSuspected, NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
-_STATE_BY_EVENT = {"member_suspected": "suspected", "member_down": "down"}
+_STATE_BY_EVENT = {MemberSuspected: "suspected", MemberDown: "down"}
 _PROCESS_MESSAGES = {
     DEAD: "{0} is dead ({1}); run `kvctl start {0}` to restart it.",
     STOPPED: "{0} is stopped; run `kvctl start {0}` to start it.",
@@ -172,11 +172,11 @@ def read_suspicion_events(directory: ClusterDirectory, viewers: Iterable[str]) -
     events_by_pair: dict[tuple[str, str], list[NodeEvent]] = {}
     for event in read_events(directory, viewers, containing=b'"member_'):
         events = events_by_pair.setdefault((event.node, event.subject), [])
-        if event.kind == "member_suspected":  # The member is no longer down, if it was.
-            events[:] = [earlier for earlier in events if earlier.kind != "member_down"]
-        if event.kind in _STATE_BY_EVENT:
+        if isinstance(event, MemberSuspected):  # The member is no longer down, if it was.
+            events[:] = [earlier for earlier in events if not isinstance(earlier, MemberDown)]
+        if type(event) in _STATE_BY_EVENT:
             events.append(event)
-        elif event.kind == "member_alive":
+        elif isinstance(event, MemberAlive):
             events.clear()
     return events_by_pair
 
@@ -192,7 +192,7 @@ def describe_suspicion_times(
     events = [event for pair in product(viewers, members) for event in suspicions.get(pair, ())]
     parts = []
     for kind, state in _STATE_BY_EVENT.items():
-        of_kind = [event for event in events if event.kind == kind]
+        of_kind = [event for event in events if type(event) is kind]
         if of_kind:
             first = min(of_kind, key=lambda event: event.at_ms)
             why = f" ({first.because})" if isinstance(first, MemberSuspected) else ""

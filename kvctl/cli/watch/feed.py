@@ -45,7 +45,7 @@ from kvctl.processes.logs import MEMBERSHIP_POLL_INTERVAL_S
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.membership.rebuild_reason import RebuildReason
-from kvctl_node.protocol.events import NodeEvent, PeerReachable, RebuildStarted
+from kvctl_node.protocol.events import NodeEvent, PeerReachable, RebuildStarted, RemovedFromCluster
 
 _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
 _ERASURES = re.compile(r"@([0-9]{1,19})\Z")
@@ -173,7 +173,7 @@ class ChangeFeed:
             )
 
     def _warn_if_wiped(self, event: NodeEvent, previous: NodeEvent | None) -> None:
-        if event.kind == "removed_from_cluster":
+        if isinstance(event, RemovedFromCluster):
             self._removed.add(event.node)
         elif isinstance(event, RebuildStarted):
             # A new node that reuses a name also reports a wiped disk. A wipe keeps the event log.

@@ -360,7 +360,7 @@ class LiveFeed:
         was_idle = self._schedule.on_event(event, self._clock())
         involved = (event.node, event.subject)
         for name, wake in self._wake.items():
-            if was_idle or (name in involved and event.kind in STATE_EVENTS):
+            if was_idle or (name in involved and isinstance(event, STATE_EVENTS)):
                 wake.set()
 
 

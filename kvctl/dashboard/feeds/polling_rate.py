@@ -11,7 +11,18 @@ import math
 
 from kvctl.analysis.cluster_view.observation import NodeResponse
 from kvctl.analysis.event_format import is_routine
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import (
+    MemberAlive,
+    MemberDown,
+    MemberSuspected,
+    NodeEvent,
+    NodeStarted,
+    PeerLate,
+    PeerPrompt,
+    PeerReachable,
+    PeerUnreachable,
+    QuorumChanged,
+)
 
 BUSY_INTERVAL_MS = 1000
 IDLE_INTERVAL_MS = 2000
@@ -21,11 +32,9 @@ POLL_GAP_MIN_MS = 250
 """The minimum time between two polls of the same node."""
 FULL_RATE_NODES_MAX = 50
 """Beyond this size, the intervals grow with the square of the number of nodes."""
-STATE_EVENTS = frozenset(
-    (
-        *("node_started", "quorum_changed", "peer_reachable", "peer_unreachable"),
-        *("member_suspected", "member_down", "member_alive", "peer_late", "peer_prompt"),
-    )
+STATE_EVENTS = (
+    *(NodeStarted, QuorumChanged, PeerReachable, PeerUnreachable),
+    *(MemberSuspected, MemberDown, MemberAlive, PeerLate, PeerPrompt),
 )
 """Events that trigger an immediate poll of the nodes involved.
 

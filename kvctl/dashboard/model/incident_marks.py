@@ -8,20 +8,28 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView, StateChange
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.interventions import Intervention, interventions
 from kvctl.dashboard.model.throughput_history import LEAD_IN_MS
+from kvctl.engine.operator_events import (
+    OperatorKilled,
+    OperatorPaused,
+    OperatorResumed,
+    OperatorStarted,
+    OperatorStopped,
+    OperatorWiped,
+)
 
 DETECTION_MS = 10_000
 """How long an operator's action may take to show in a node's process."""
 _CAUSES = {
-    "exited": ("operator_killed", "operator_stopped", "operator_wiped"),
-    "started": ("operator_started", "operator_wiped"),
-    "paused": ("operator_paused",),
-    "resumed": ("operator_resumed", "operator_started"),
+    "exited": (OperatorKilled, OperatorStopped, OperatorWiped),
+    "started": (OperatorStarted, OperatorWiped),
+    "paused": (OperatorPaused,),
+    "resumed": (OperatorResumed, OperatorStarted),
 }
 _REVERSALS = {
-    "exited": ("operator_started",),
-    "started": ("operator_killed", "operator_stopped"),
-    "paused": ("operator_resumed", "operator_started"),
-    "resumed": ("operator_paused",),
+    "exited": (OperatorStarted,),
+    "started": (OperatorKilled, OperatorStopped),
+    "paused": (OperatorResumed, OperatorStarted),
+    "resumed": (OperatorPaused,),
 }
 
 
@@ -53,11 +61,16 @@ def _is_explained(view: ClusterView, change: StateChange) -> bool:
     actions = [event for event in view.events if event.subject == change.node]
     reversals = _REVERSALS.get(change.what, ())
     reversed_ms = max(
-        (event.at_ms for event in actions if event.kind in reversals and event.at_ms < after_ms),
+        (
+            event.at_ms
+            for event in actions
+            if isinstance(event, reversals) and event.at_ms < after_ms
+        ),
         default=0,
     )
     earliest_ms = max(reversed_ms, change.at_ms - DETECTION_MS)
     causes = _CAUSES.get(change.what, ())
     return any(
-        event.kind in causes and earliest_ms <= event.at_ms <= change.at_ms for event in actions
+        isinstance(event, causes) and earliest_ms <= event.at_ms <= change.at_ms
+        for event in actions
     )

@@ -17,6 +17,7 @@ from kvctl.engine.repair_progress import (
     node_progress,
 )
 from kvctl_node.protocol.admin_messages import ComparisonRow, ComparisonsAnswer
+from kvctl_node.protocol.events import HintDelivered
 
 _SAME_COMMAND_MS = 1000
 """The exchanges of one `kvctl repair` start within this time of each other."""
@@ -54,7 +55,7 @@ def recovery_duration_ms(view: ClusterView, since_ms: int) -> int | None:
     deliveries_ms = [
         event.at_ms
         for event in view.events
-        if event.kind == "hint_delivered" and event.at_ms > since_ms
+        if isinstance(event, HintDelivered) and event.at_ms > since_ms
     ]
     if deliveries_ms:
         durations_ms.append(max(deliveries_ms) - min(deliveries_ms) + _HINT_REPORT_MS)

@@ -47,6 +47,7 @@ from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
+from kvctl_node.protocol.events import SiblingCreated, SiblingsSettled, types_by_kind
 
 RESCAN_INTERVAL_MS = 15_000
 """The interval between scans while no node reports a change of siblings."""
@@ -121,7 +122,9 @@ class ConflictsPage(Page):
         yield WrappedText(id="scan-problem")
         yield panel("keys with conflicts", SortedTable(id="conflict-keys"))
         yield panel("siblings", TextPane(id="siblings"))
-        events = ActivityPane(("sibling_created", "siblings_settled"), id="conflict-events")
+        events = ActivityPane(
+            types_by_kind((SiblingCreated, SiblingsSettled)), id="conflict-events"
+        )
         yield panel("recent sibling events", events)
 
     # ------------------------------------------------------------ scanning and display
