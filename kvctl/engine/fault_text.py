@@ -1,6 +1,8 @@
-"""Descriptions of a fault's links and effect."""
+"""The wording of a fault's links and effect, at each length that a display needs."""
 
 from __future__ import annotations
+
+from enum import Enum
 
 from kvctl.engine.link_selectors import format_links as format_link_pairs
 from kvctl.text.durations import format_duration
@@ -8,6 +10,32 @@ from kvctl.text.node_names import sort_names
 from kvctl_node.protocol.link_fault import LinkFault
 
 LINKS_SHOWN_MAX = 6
+
+
+class Effect(Enum):
+    """Something that a fault does, from most to least severe."""
+
+    CUT = "cut", "cuts client links"
+    LOSS = "lossy", "loses some messages"
+    DELAY = "slow", "delays messages"
+    DUPLICATION = "dup", "duplicates messages"
+    SKEW = "skewed", "skews a clock"
+    SLOW_DISK = "slow disk", "delays commits"
+
+    def __init__(self, label: str, predicate: str) -> None:
+        self.label = label
+        """The mark of an affected node."""
+        self.predicate = predicate
+        """The rest of a sentence that says why the fault makes requests fail unpredictably."""
+
+
+def link_effect(fault: LinkFault) -> Effect:
+    """Return a fault's most severe effect on its links."""
+    if fault.cuts:
+        return Effect.CUT
+    if fault.loss:
+        return Effect.LOSS
+    return Effect.DELAY if fault.delay_ms else Effect.DUPLICATION
 
 
 def format_links(fault: LinkFault) -> str:

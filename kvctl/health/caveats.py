@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from kvctl.engine.fault_text import Effect
 from kvctl.health.lateness import Lateness
 from kvctl.text.node_names import describe_state, summarize_list
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
@@ -42,14 +43,18 @@ def fault_caveats(faults: Iterable[LinkFault]) -> Iterator[str]:
     for fault in faults:
         if fault.hidden:
             yield f"hidden fault {fault.id} is active"
-        elif 0 < fault.loss < 1 or (fault.first and (fault.loss or fault.drop or fault.reset)):
-            yield f"{fault.id} loses some messages"
-        elif (fault.drop or fault.reset) and fault.touches(CLIENT):
-            yield f"{fault.id} cuts client links"
-        elif fault.delay_ms > HARMLESS_DELAY_MS:
-            yield f"{fault.id} delays messages"
-        elif (fault.disk_delay_ms or 0) > HARMLESS_DELAY_MS:
-            yield f"{fault.id} delays commits"
+        elif effect := _varying_effect(fault):
+            yield f"{fault.id} {effect.predicate}"
+
+
+def _varying_effect(fault: LinkFault) -> Effect | None:
+    if 0 < fault.loss < 1 or (fault.first and (fault.loss or fault.drop or fault.reset)):
+        return Effect.LOSS
+    if (fault.drop or fault.reset) and fault.touches(CLIENT):
+        return Effect.CUT
+    if fault.delay_ms > HARMLESS_DELAY_MS:
+        return Effect.DELAY
+    return Effect.SLOW_DISK if (fault.disk_delay_ms or 0) > HARMLESS_DELAY_MS else None
 
 
 def with_reasons(clause: str, caveats: Sequence[str]) -> str:

@@ -8,11 +8,9 @@ from string import ascii_uppercase
 from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.timeline.fault_shapes import common_endpoints, endpoints
+from kvctl.engine.fault_text import Effect, link_effect
 from kvctl.health.links import Sides, connected_groups
-from kvctl_node.protocol.link_fault import Link, LinkFault
-
-_PROBLEMS = ("cut", "lossy", "slow", "dup")
-"""The words that mark a node behind a faulty link, from most to least severe."""
+from kvctl_node.protocol.link_fault import Link
 
 
 def name_sides(sides: Sides, chosen: Mapping[str, str]) -> dict[str, str]:
@@ -89,7 +87,8 @@ def link_problems(view: ClusterView, side_names: Mapping[str, str]) -> dict[str,
     are left out, because `side_names` already shows them.
     """
     problems: dict[str, str] = {}
-    for fault in sorted(view.faults.values(), key=_severity):
+    effects = list(Effect)
+    for fault in sorted(view.faults.values(), key=lambda fault: effects.index(link_effect(fault))):
         if fault.cuts and not any(
             side_names.get(sender) == side_names.get(receiver)
             for sender, receiver in fault.node_links
@@ -97,13 +96,9 @@ def link_problems(view: ClusterView, side_names: Mapping[str, str]) -> dict[str,
         ):
             continue
         for name in common_endpoints(fault) or endpoints(fault):
-            problems.setdefault(name, _PROBLEMS[_severity(fault)])
+            problems.setdefault(name, link_effect(fault).label)
         if not fault.disk_full:  # The node itself reports that it is read-only.
+            effect = Effect.SKEW if fault.skew_ms else Effect.SLOW_DISK
             for name in fault.nodes or ():
-                problems.setdefault(name, "skewed" if fault.skew_ms else "slow disk")
+                problems.setdefault(name, effect.label)
     return problems
-
-
-def _severity(fault: LinkFault) -> int:
-    """Return the index of the fault's most severe effect in `_PROBLEMS`."""
-    return [fault.cuts, fault.loss > 0, fault.delay_ms > 0, True].index(True)
