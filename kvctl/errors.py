@@ -9,11 +9,13 @@ Scripts rely on the exit codes. Only `exit_code_of` maps errors to them.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import IntEnum
 
 from kvctl_node.errors import (
     ConditionFailedError,
     ConfigError,
+    Hint,
     IndeterminateError,
     InvalidRequestError,
     OpenFilesError,
@@ -86,6 +88,10 @@ class ClusterUnreachableError(KvctlError):
 
     kind = "unreachable"
     exit_code = ExitCode.UNREACHABLE
+
+    def __init__(self, message: str, hint: Hint = "", *, nodes: Iterable[str] = ()) -> None:
+        super().__init__(message, hint)
+        self._nodes = tuple(nodes)  # those that did not respond, if only they could have served
 
 
 class NodeStartError(KvctlError):

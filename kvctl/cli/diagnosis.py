@@ -4,13 +4,12 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, kvctl_command
 from kvctl_node.errors import UNREACHABLE_HINT, StoreError
 
 POLL_TIMEOUT_S = 0.5
@@ -30,20 +29,13 @@ def diagnose_unreachable(engine: Engine, error: ClusterUnreachableError) -> Clus
         return error
     if not running:
         return ClusterUnreachableError(
-            f"cluster {engine.name!r} is not running", hint="run `kvctl up` to start it"
+            f"cluster {engine.name!r} is not running", hint=Remedy("run {} to start it", ("up",))
         )
-    node = _only_node_in(error.message, names)
-    if node is not None and node not in running:
+    if len(error._nodes) == 1 and (node := error._nodes[0]) in names and node not in running:
         return ClusterUnreachableError(
-            f"{node} is not running", hint=f"run `kvctl start {node}` to start it"
+            f"{node} is not running", hint=Remedy("run {} to start it", ("start", node))
         )
     return error
-
-
-def _only_node_in(message: str, nodes: Iterable[str]) -> str | None:
-    """Return the node that the message mentions, or None if it mentions none or several."""
-    mentioned = set(re.findall(r"[\w-]+", message)).intersection(nodes)
-    return mentioned.pop() if len(mentioned) == 1 else None
 
 
 def name_the_cause(engine: Engine, error: StoreError) -> None:

@@ -21,7 +21,7 @@ from kvctl.terminal.output import VALUE_PREVIEW_CHARS, escape_line
 from kvctl.terminal.streams import print_error, print_error_lines
 from kvctl.text.command_hints import add_cluster_option
 from kvctl.text.escaping import escape_unprintable, escape_unprintable_json, shell_quote
-from kvctl_node.errors import ConditionFailedError, StoreError
+from kvctl_node.errors import ConditionFailedError, Hint, StoreError
 
 _DISK_FULL_HINT = "free some disk space and try again; acknowledged writes are not lost"
 _HINTS = {
@@ -52,9 +52,9 @@ def report_exception(
         print_error_lines(_redact_arguments("".join(traceback.format_exception(error)), arguments))
     if isinstance(error, MemoryError):
         error.__traceback__ = error.__context__ = None  # This frees the data in their frames.
-    kind, message, hint = _describe_error(error, debug=debug)
-    message, hint = _redact_arguments(message, arguments), _redact_arguments(hint, arguments)
-    hint = hint_with_cluster(hint, cluster)
+    kind, message, advice = _describe_error(error, debug=debug)
+    message = _redact_arguments(message, arguments)
+    hint = _redact_arguments(hint_with_cluster(advice, cluster), arguments)
     code = int(exit_code_of(error))
     if json:
         extra = _current_state(error) if isinstance(error, ConditionFailedError) else {}
@@ -87,10 +87,10 @@ def _preview(value: bytes) -> str:
     return f"{start}... ({len(value):,} bytes; use -o json to get the full value)"
 
 
-def _describe_error(error: Exception, *, debug: bool) -> tuple[str, str, str]:
+def _describe_error(error: Exception, *, debug: bool) -> tuple[str, str, Hint]:
     """Return the error's kind, message and hint. An unexpected exception is reported as a bug."""
     if isinstance(error, StoreError):
-        return error.kind, error.message, error.hint
+        return error.kind, error.message, error._advice
     if isinstance(error, OSError):
         prefix = f"{error.filename}: " if error.filename else ""
         reason = f"system error: {prefix}{error.strerror or error}"
@@ -106,11 +106,13 @@ def describe_defect(error: BaseException) -> str:
     return " ".join(f"internal error: {type(error).__name__}: {error}".split())
 
 
-def hint_with_cluster(hint: str, cluster: str | None) -> str:
+def hint_with_cluster(hint: Hint, cluster: str | None) -> str:
     """Add `-c CLUSTER`, without any password, to the commands in a hint, unless it is None."""
-    return (
-        hint if cluster is None else add_cluster_option(hint, redact_url(cluster), list(COMMANDS))
-    )
+    if cluster is None:
+        return str(hint)
+    if isinstance(hint, str):
+        return add_cluster_option(hint, redact_url(cluster), list(COMMANDS))
+    return hint.for_cluster(redact_url(cluster))
 
 
 def redact_url(text: str) -> str:

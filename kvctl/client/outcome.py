@@ -139,4 +139,5 @@ def no_response_error(pending: Pending, sent: bool, details: str) -> StoreError:
         if pending.via is None
         else f"cannot send the request: {details}",
         hint=NO_RESPONSE_HINT,
+        nodes=() if pending.via is None else (pending.via,),
     )

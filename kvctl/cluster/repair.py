@@ -23,6 +23,7 @@ from kvctl.health.status_report import assess_status
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sorted_by_name, split_list, summarize_list
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import delete_scanned
@@ -79,7 +80,8 @@ class Replicas:
                 verb = "is" if len(names) == 1 else "are"
                 raise ClusterUnreachableError(
                     f"{summarize_list(names)} {verb} not responding",
-                    hint="run `kvctl status` to see why",
+                    hint=Remedy("run {} to see why", ("status",)),
+                    nodes=names,
                 )
             pending_before = 0
             for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):

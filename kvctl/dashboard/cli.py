@@ -143,7 +143,7 @@ def _serve(run: Invocation, options: DashboardOptions, command: str, cluster: st
             with closing(open_engine(EngineOptions(cluster))) as engine:
                 _check_cluster(engine, options.keyspace)
         except StoreError as error:
-            error.hint = hint_with_cluster(error.hint, cluster)
+            error.hint = hint_with_cluster(error._advice, cluster)
             raise
 
     def announce(url: str) -> None:

@@ -20,15 +20,10 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from kvctl.engine.problems import Problem, join_clauses
-from kvctl.text.command_hints import (
-    QUOTED,
-    STANDALONE_COMMANDS,
-    Remedy,
-    cluster_arguments,
-    command_line,
-)
+from kvctl.text.command_hints import QUOTED, STANDALONE_COMMANDS, cluster_arguments, command_line
 from kvctl.text.escaping import shell_join
 from kvctl.text.wrap import wrap_command
+from kvctl_node.errors import Hint
 
 CODE_SPAN = rf"`(?:{QUOTED}|[^`])*+`"
 """Pattern for text in backticks. A quoted key in it may contain more backticks."""
@@ -65,12 +60,12 @@ class ShellCommands(NamedTuple):
         """Return one line with the problems, and with the remedies that can be followed."""
         return join_clauses(problem.format(self.advice) for problem in problems)
 
-    def advice(self, text: str | Remedy) -> str:
+    def advice(self, text: Hint) -> str:
         """Add `-c` to each command, or else drop the clause that recommends it.
 
         Any stored data in `text` must be quoted.
         """
-        if isinstance(text, Remedy):
+        if not isinstance(text, str):
             return text.for_cluster(self.cluster)
         if "kvctl " not in text or self.cluster == "":
             return text

@@ -11,7 +11,7 @@ from kvctl.dashboard.shell_commands import ShellCommands, as_mentions
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.engine.capabilities import UnsupportedError
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import Hint, StoreError
 
 RUN_IN_SHELL = "run this command in a shell"
 """The hint that refers to a message's command. It is shown only together with that command."""
@@ -35,7 +35,7 @@ class StatusReporter:
         self,
         message: str,
         style: str = "",
-        hint: str = "",
+        hint: Hint = "",
         command: Sequence[str] = (),
         *,
         sticky: bool = False,
@@ -45,10 +45,10 @@ class StatusReporter:
         The message expires after a while. If `sticky` is set, it remains until the next message.
         It may contain stored data, so only `hint` and `command` are adapted to the cluster.
         """
-        hint, line = self.shell.advice(hint), self.shell.command(command)
-        if hint == RUN_IN_SHELL and not line:
-            hint = ""
-        self._app.query_one(StatusBar).show_message(message, style, hint, line, sticky=sticky)
+        advice, line = self.shell.advice(hint), self.shell.command(command)
+        if advice == RUN_IN_SHELL and not line:
+            advice = ""
+        self._app.query_one(StatusBar).show_message(message, style, advice, line, sticky=sticky)
 
     def withdraw_when_over(self, is_in_effect: Callable[[], bool]) -> None:
         """Remove the current message once `is_in_effect` changes from True to False."""
@@ -78,4 +78,4 @@ class StatusReporter:
         else:
             # Unlike advice, an error that is entirely about a command cannot be dropped.
             message = self.shell.advice(error.message) or as_mentions(error.message)
-        self.show(message, BAD, error.hint)
+        self.show(message, BAD, error._advice)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from kvctl.demos.scenario import Scenario, parse_scenario
 from kvctl.manual.mechanisms import find_mechanism
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
@@ -41,7 +42,8 @@ def resolve_demo_name(name: str) -> str:
         return name
     if not mechanism.demo:
         raise InvalidRequestError(
-            f"there is no demo of {name!r}", hint=f"run `kvctl help {mechanism.topic}` for a guide"
+            f"there is no demo of {name!r}",
+            hint=Remedy("run {} for a guide", ("help", mechanism.topic)),
         )
     return mechanism.demo
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from kvctl.engine.node_selectors import check_names
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError
 
 LIVENESS_STATES = ("up", "suspect", "down", "left")
@@ -26,7 +27,9 @@ def validate_condition(text: str, names: tuple[str, ...]) -> None:
         if matched.group(1) != "0":
             raise InvalidRequestError(
                 f"unsupported hint count {matched.group(1)!r}: only 0 is allowed",
-                hint="wait for `hints=0` instead, or run `kvctl hints` to count the pending hints",
+                hint=Remedy(
+                    "wait for `hints=0` instead, or run {} to count the pending hints", ("hints",)
+                ),
             )
     elif matched := _SEEN.match(stripped):
         member, liveness = matched.groups()

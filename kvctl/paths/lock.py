@@ -28,6 +28,7 @@ from pathlib import Path
 import msgspec
 
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError
+from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import shell_join as quoted_command
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.config.permissions import hint_if_denied
@@ -213,7 +214,8 @@ def _open(path: Path) -> int:
         return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     except FileNotFoundError as error:
         raise ClusterNotFoundError(
-            f"cluster {path.parent.name!r} does not exist", hint="run `kvctl ls` to list clusters"
+            f"cluster {path.parent.name!r} does not exist",
+            hint=Remedy("run {} to list clusters", ("ls",)),
         ) from error
     except OSError as error:
         raise HomeError(

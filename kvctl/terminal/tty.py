@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError
 
 _THEME_VARIABLE = "KVCTL_THEME"
@@ -33,7 +34,7 @@ def check_terminal() -> None:
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise InvalidRequestError(
             "the dashboard requires a terminal",
-            hint="use `kvctl status --watch` to monitor the cluster without one",
+            hint=Remedy("use {} to monitor the cluster without one", ("status", "--watch")),
         )
     if not sys.stderr.isatty():
         # Textual draws on stderr, so redirecting it would leave the screen blank and fill the file

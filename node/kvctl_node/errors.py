@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 from enum import IntEnum
+from typing import Protocol
 
 NOT_LINEARIZABLE = (
     "a conditional write needs a linearizable key: the replicas of any other key accept writes "
@@ -59,6 +60,16 @@ class FailureKind(IntEnum):
     """The total would not fit a signed 64-bit integer. The increment was not applied."""
 
 
+class _Remedy(Protocol):
+    """A hint that keeps its commands as words. `str` returns it without any `-c`."""
+
+    def for_cluster(self, cluster: str | None) -> str:
+        """Return the text, with commands that select `cluster` (see kvctl's `Remedy`)."""
+
+
+Hint = str | _Remedy
+
+
 class StoreError(Exception):
     """Base class for all errors that kvctl raises deliberately.
 
@@ -75,11 +86,16 @@ class StoreError(Exception):
         if "kind" not in vars(cls):
             cls.kind = re.sub("(?<!^)([A-Z])", r"_\1", cls.__name__.removesuffix("Error")).lower()
 
-    def __init__(self, message: str, hint: str = "", *, rejected: str | None = None) -> None:
+    def __init__(self, message: str, hint: Hint = "", *, rejected: str | None = None) -> None:
         super().__init__(message)
         self.message = message
-        self.hint = hint
+        self.hint, self._first_hint = str(hint), hint
         self.rejected = rejected  # an unrecognized name or choice, for the CLI's hints
+
+    @property
+    def _advice(self) -> Hint:
+        """The hint for a display, with its commands as words unless a caller has replaced it."""
+        return self._first_hint if self.hint == str(self._first_hint) else self.hint
 
 
 class UnavailableError(StoreError):

@@ -12,6 +12,7 @@ from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
+from kvctl.text.command_hints import Remedy
 from kvctl.transfer.backup import overlapping_read_quorum, require_no_backup, write_backup
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -46,7 +47,7 @@ def backup(
     if "-" in run.raw_values("directory"):
         raise InvalidRequestError(
             "a backup is a directory, so it cannot be written to standard output",
-            hint="run `kvctl dump` to print all records, or specify a directory",
+            hint=Remedy("run {} to print all records, or specify a directory", ("dump",)),
         )
     check_directory_path(directory, "specify a directory; it is created if it does not exist")
     require_no_backup(directory)

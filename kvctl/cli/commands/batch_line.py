@@ -23,6 +23,7 @@ from kvctl.cli.parameters import AFTER_OPTIONS, RawValues
 from kvctl.cli.parsing import Command, wants_json
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
+from kvctl.text.command_hints import Remedy
 from kvctl.text.shell_script import ScriptCommand
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.config.suggestions import did_you_mean
@@ -169,7 +170,7 @@ def _check_syntax(line: ScriptCommand) -> None:
     if "\0" in "".join(line.words):
         raise InvalidRequestError(
             "a command cannot contain a NUL byte",
-            hint="save the commands as UTF-8, and use `kvctl load` for binary values",
+            hint=Remedy("save the commands as UTF-8, and use {} for binary values", ("load",)),
         )
 
 

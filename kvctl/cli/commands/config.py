@@ -51,7 +51,7 @@ from kvctl.health.quorum_summary import describe_configured_sizes
 from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.command_hints import quote_prefixes
+from kvctl.text.command_hints import Remedy, quote_prefixes
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import join_with_and, split_list
 from kvctl.text.plural import pluralize
@@ -475,8 +475,11 @@ def _reject_unexplained(run: Invocation, settings: Sequence[str]) -> None:
         if any(section + name in setting_values(config) for section in _IMPLIED_SECTIONS):
             raise InvalidRequestError(
                 f"`config explain` covers only {join_with_and(list(EXPLAINED))}, not {name!r}",
-                hint=f"run `kvctl help settings` for its meaning, or `kvctl config get {name}` "
-                "for its value",
+                hint=Remedy(
+                    "run {} for its meaning, or {} for its value",
+                    ("help", "settings"),
+                    ("config", "get", name),
+                ),
             )
 
 

@@ -12,7 +12,7 @@ from kvctl.engine.node_selectors import check_names
 from kvctl.schemas.data import DeleteKeysDocument
 from kvctl.terminal.output import escape_line
 from kvctl.terminal.streams import print_error
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, kvctl_command
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, delete_keys
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
@@ -40,7 +40,7 @@ def check_arguments(run: Invocation) -> None:
         if run.raw_values(name):
             raise InvalidRequestError(
                 f"--{name.replace('_', '-')} cannot be used with several keys",
-                hint="use a separate `del` for each key, for example in `kvctl batch`",
+                hint=Remedy("use a separate `del` for each key, for example in {}", ("batch",)),
             )
     words = run.words_before_separator("key", "other_keys")
     for position, word in enumerate(words):
@@ -131,5 +131,7 @@ def _report(run: Invocation, keys: Sequence[bytes], errors: dict[bytes, StoreErr
         summary += f"; the outcome is unknown for {len(unknown):,}"
     raise IndeterminateError(
         f"{summary} (first error: {error.message})",
-        hint="run `kvctl status` to check the nodes, and repeat the command for the listed keys",
+        hint=Remedy(
+            "run {} to check the nodes, and repeat the command for the listed keys", ("status",)
+        ),
     ) from error

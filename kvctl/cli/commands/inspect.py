@@ -24,6 +24,7 @@ from kvctl.engine.key_copies import stored_versions
 from kvctl.errors import ExitCode
 from kvctl.schemas.copies import NodeRecordDocument
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
+from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.width import cell_width
 from kvctl_node.causality.dvvset import StoredObject, decode_objects
@@ -73,8 +74,11 @@ def inspect(
         return _compare_copies(run, key)
     raise InvalidRequestError(
         "missing KEY or --node" if key is None else "KEY cannot be used with --node or --prefix",
-        hint="run `kvctl inspect KEY` to compare all nodes, or "
-        "`kvctl inspect --node NODE --prefix PREFIX` to list the records of one",
+        hint=Remedy(
+            "run {} to compare all nodes, or {} to list the records of one",
+            ("inspect", "KEY"),
+            ("inspect", "--node", "NODE", "--prefix", "PREFIX"),
+        ),
     )
 
 

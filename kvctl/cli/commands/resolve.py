@@ -29,7 +29,7 @@ from kvctl.client.observing import KeyReader, observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, kvctl_command
 from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -126,7 +126,7 @@ def _report_no_conflict(run: Invocation, current: GetResult, value: bytes | None
     if value is not None and value != current.siblings[0].value:
         raise NoConflictError(
             f"key '{current.text}' has no siblings, and holds another value; nothing was written",
-            hint="use `kvctl put` to overwrite it",
+            hint=Remedy("use {} to overwrite it", ("put",)),
         )
     if run.out.is_json:
         run.out.json_line(current.to_json())

@@ -16,6 +16,7 @@ from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
+from kvctl.text.command_hints import Remedy
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, read_manifest
 from kvctl.transfer.restore import Restorer
 from kvctl_node.config.permissions import is_missing
@@ -91,7 +92,8 @@ def _check_backup_path(run: Invocation, directory: Path) -> None:
         if "-" in run.raw_values("directory"):
             raise InvalidRequestError("a backup cannot be read from standard input", hint=hint)
         raise InvalidRequestError(
-            f"{directory} does not exist", hint="specify a directory that `kvctl backup` created"
+            f"{directory} does not exist",
+            hint=Remedy("specify a directory that {} created", ("backup",)),
         )
     check_directory_path(directory, hint)
     if not is_missing(directory / MANIFEST_FILE):

@@ -28,7 +28,7 @@ from kvctl.errors import ExitCode, KvctlError
 from kvctl.processes.filter_job import run_filter
 from kvctl.processes.update_lock import hold_update_lock
 from kvctl.terminal.stderr_relay import StderrRelay, can_inherit_stderr
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, kvctl_command
 from kvctl_node.errors import (
     ConditionFailedError,
     IndeterminateError,
@@ -79,8 +79,11 @@ def _split_key_and_program(
         given.pop("cluster", None)  # The hint must not repeat the `-c` of `jq -c`.
         raise InvalidRequestError(
             f"missing -- before {keys[1]!r}" if keys else "missing argument KEY before --",
-            hint="use `kvctl update KEY -- COMMAND` to pass the value through a command, or "
-            "`kvctl put KEY VALUE` to replace it",
+            hint=Remedy(
+                "use {} to pass the value through a command, or {} to replace it",
+                ("update", "KEY", "--", "COMMAND"),
+                ("put", "KEY", "VALUE"),
+            ),
         )
     return [*keys, *program]
 
@@ -176,7 +179,7 @@ def run_update_command(
     if not done.stdout:
         raise EmptyOutputError(
             f"{words[0]!r} printed no value; nothing was written",
-            hint="use `kvctl put KEY ''` if you intend to store an empty value",
+            hint=Remedy("use {} if you intend to store an empty value", ("put", "KEY", "")),
         )
     return done.stdout
 

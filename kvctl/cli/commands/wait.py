@@ -14,6 +14,7 @@ from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import ClusterNotFoundError, WrongEngineError
 from kvctl.processes.polling import poll
 from kvctl.schemas.cluster import WaitDocument
+from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 
 _CREATION_POLL_S = 0.05
@@ -76,7 +77,7 @@ def _wait_for_cluster(run: Invocation, condition: str) -> float:
             return time.monotonic() - started_s
     raise ClusterNotFoundError(
         f"cluster {name!r} was not created within {format_duration(run.wait_timeout_s)}",
-        hint="run `kvctl up` to create it, or `kvctl ls` to list clusters",
+        hint=Remedy("run {} to create it, or {} to list clusters", ("up",), ("ls",)),
     )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Collection
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import WaitTimeoutError
 from kvctl.processes.polling import poll
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 
 _REQUEST_TIMEOUT_S = 2.0
@@ -34,5 +35,5 @@ def wait_for_clocks(nodes: AdminClient, names: Collection[str], *, timeout_s: fl
     raise WaitTimeoutError(
         f"the cluster time may still be wrong on {pluralize(len(wrong), 'node')}, such as "
         f"{wrong[0]}, after {timeout_s:g}s",
-        hint="run `kvctl status` to check the clocks",
+        hint=Remedy("run {} to check the clocks", ("status",)),
     )

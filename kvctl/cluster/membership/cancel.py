@@ -22,6 +22,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import WaitTimeoutError
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
     CANCEL,
@@ -135,5 +136,7 @@ def _check_rolled_back(
     if is_complete:
         raise InvalidRequestError(
             "cannot cancel the membership change: it completed before the rollback was accepted",
-            hint="run `kvctl status` to see the result, then make the opposite change to undo it",
+            hint=Remedy(
+                "run {} to see the result, then make the opposite change to undo it", ("status",)
+            ),
         )

@@ -57,6 +57,7 @@ from kvctl.errors import (
 )
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import ChangesDocument
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sort_names
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
@@ -163,8 +164,11 @@ class Members:
         raise NotStartedError(
             f"another membership change is still in progress after {timeout_s:g} s; the requested "
             "change was not started",
-            hint="run `kvctl node changes` to see what is blocking it, or `kvctl node cancel` to "
-            "roll it back",
+            hint=Remedy(
+                "run {} to see what is blocking it, or {} to roll it back",
+                ("node", "changes"),
+                ("node", "cancel"),
+            ),
         )
 
     def _begin_now(
@@ -288,7 +292,7 @@ class Members:
         if change.was_rolled_back(self.config, before):
             raise TakenBackError(
                 "the membership change was rolled back",
-                hint="run `kvctl events --kind change_taken_back` to see why",
+                hint=Remedy("run {} to see why", ("events", "--kind", "change_taken_back")),
             )
 
     def cancel(self, *, timeout_s: float = 30.0) -> None:
@@ -314,7 +318,7 @@ class Members:
         if record and (gone := sort_names(record.shares_before.keys() - self.config.names)):
             raise ContradictionError(
                 f"the change is only partly rolled back: {', '.join(gone)} had already left",
-                hint=f"run `kvctl node add {' '.join(gone)}` to restore the original size",
+                hint=Remedy("run {} to restore the original size", ("node", "add", *gone)),
             )
         lost = self._newest().lost
         for name in lost:
@@ -382,7 +386,7 @@ def _await_cleanup(cluster: LockedDeployment, names: Sequence[str], timeout_s: f
         finalize_change(cluster, abandoned=names)
     raise WaitTimeoutError(
         f"the nodes did not confirm the removal of {', '.join(names)} within {timeout_s:g} s",
-        hint="run `kvctl status` to check for down nodes, then try again",
+        hint=Remedy("run {} to check for down nodes, then try again", ("status",)),
     )
 
 

@@ -26,6 +26,7 @@ from kvctl.cluster.membership.restore_votes import Responses, new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ContradictionError
+from kvctl.text.command_hints import Remedy
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, PlanAnswer
 
 
@@ -184,5 +185,5 @@ def _require_voter(found: Overruling) -> None:
         raise ContradictionError(
             f"cannot overrule the force-removal of {', '.join(found.released)}: no node that has "
             "finished joining the cluster would remain",
-            hint="run `kvctl up` to start the other members",
+            hint=Remedy("run {} to start the other members", ("up",)),
         )

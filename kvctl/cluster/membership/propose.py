@@ -24,6 +24,7 @@ from kvctl.cluster.state.process_registry import ChangeRecord
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.config_diff import with_capacities
 from kvctl.errors import ClusterUnreachableError, ContradictionError, WaitTimeoutError
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
@@ -54,7 +55,7 @@ def plan_change(
     if set(nodes.names) <= set(request.remove):
         raise InvalidRequestError(
             "cannot remove every node: no node would remain to take over the data",
-            hint="add a node first, or run `kvctl down --purge` to delete the cluster",
+            hint=Remedy("add a node first, or run {} to delete the cluster", ("down", "--purge")),
         )
     for _ in cluster.poll(_CONNECT_TIMEOUT_S):
         responses = nodes.broadcast(CHANGES)
@@ -107,14 +108,17 @@ def _query_first_responsive(
             raise ClusterUnreachableError(
                 f"the membership change may have started: {', '.join(names[:index])} did not "
                 f"respond, and {rejection.message}",
-                hint="run `kvctl status` to check the nodes, then `kvctl node changes` to see "
-                "whether the change has started",
+                hint=Remedy(
+                    "run {} to check the nodes, then {} to see whether the change has started",
+                    ("status",),
+                    ("node", "changes"),
+                ),
             ) from rejection
         if name in responses:
             return responses[name]
     raise ClusterUnreachableError(
         "none of the nodes that would remain in the cluster are responding",
-        hint="run `kvctl status` to check the nodes, or `kvctl up` to start them",
+        hint=Remedy("run {} to check the nodes, or {} to start them", ("status",), ("up",)),
     )
 
 
@@ -282,7 +286,7 @@ def _wait_for_decision(
                 return
             raise ContradictionError(
                 "another membership change started first",
-                hint="run `kvctl node changes` to follow it, then try again",
+                hint=Remedy("run {} to follow it, then try again", ("node", "changes")),
             )
     raise WaitTimeoutError(
         f"the nodes did not reach consensus on the membership change within {timeout_s:g} s",

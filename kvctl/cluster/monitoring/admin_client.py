@@ -15,6 +15,7 @@ import msgspec
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
 from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ERROR_BY_FAILURE, InvalidRequestError, ProtocolError
 from kvctl_node.protocol.admin_messages import AdminCommand, NoArguments
@@ -71,7 +72,9 @@ class AdminClient:
         responses = self.query({node: arguments}, command)
         if node not in responses:
             raise ClusterUnreachableError(
-                f"{node} is not responding", hint="run `kvctl status` to see why"
+                f"{node} is not responding",
+                hint=Remedy("run {} to see why", ("status",)),
+                nodes=(node,),
             )
         return responses[node]
 

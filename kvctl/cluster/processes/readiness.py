@@ -27,6 +27,7 @@ from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sort_names, summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
@@ -146,8 +147,13 @@ def wait_until_ready(
         missing += timeout_clause(directory)
     raise WaitTimeoutError(
         f"cluster {config.name!r} {problem}: {missing}",
-        hint="run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
-        "to check for injected faults",
+        hint=Remedy(
+            "run {}, {} and {} for details, or {} to check for injected faults",
+            ("status",),
+            ("doctor",),
+            ("logs",),
+            ("faults",),
+        ),
     )
 
 

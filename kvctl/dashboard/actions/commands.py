@@ -49,7 +49,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import check_names, expand_selectors
 from kvctl.engine.startup import wait_for_response
 from kvctl.health.multi_dc_quorum import MultiDcQuorum
-from kvctl.text.command_hints import command_arguments
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import ignored_quorums_note
@@ -272,7 +272,7 @@ def _put(_: ClusterView, line: CommandLine) -> Action:
     if value == b"-":
         raise InvalidRequestError(
             "the dashboard cannot read a value from standard input",
-            hint="run `kvctl put KEY -` in a shell",
+            hint=Remedy("run {} in a shell", ("put", "KEY", "-")),
         )
     return write_key(line, fsdecode(value))
 

@@ -113,7 +113,7 @@ class LinkDialog(Dialog[Sequence[str]]):
             rows = self._shell.heading(self._command(), width=COMMAND_WIDTH)
             lines = [Text(row, "bold") for row in rows]
         except StoreError as error:
-            hint = self._shell.advice(error.hint)
+            hint = self._shell.advice(error._advice)
             lines = [Text(error.message, BAD), *([Text(hint, DIM)] if hint else [])]
         return [*lines, *fault_lines(self._view().faults.values(), "active:")]
 

@@ -7,6 +7,7 @@ type and its expiry, and concurrent updates are not overwritten.
 from __future__ import annotations
 
 from kvctl.client import GetResult, KeyValueClient, PutResult
+from kvctl.text.command_hints import Remedy
 from kvctl_node.causality.crdt import parse_integer
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
@@ -23,7 +24,11 @@ def editable_content(result: GetResult) -> bytes:
     if any(not element or b"\n" in element for element in result.elements):
         raise InvalidRequestError(
             "cannot edit a set with an empty or multi-line element",
-            hint="run `kvctl set add KEY ELEMENT` or `kvctl set rm KEY ELEMENT` in a shell",
+            hint=Remedy(
+                "run {} or {} in a shell",
+                ("set", "add", "KEY", "ELEMENT"),
+                ("set", "rm", "KEY", "ELEMENT"),
+            ),
         )
     return b"\n".join(result.elements)
 

@@ -60,6 +60,7 @@ from kvctl.extensions.targets.target import EVENTUAL_GUARANTEES
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
+from kvctl.text.command_hints import Remedy
 from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import InvalidRequestError
 
@@ -203,7 +204,9 @@ def _build_plan(
     if cluster is not None and not is_per_request and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
             "-r and -w cannot be used with -c",
-            hint="to change the quorums of a running cluster, use `kvctl config set r=2`",
+            hint=Remedy(
+                "to change the quorums of a running cluster, use {}", ("config", "set", "r=2")
+            ),
         )
     if not (target or is_per_request) and new.level is not None:
         raise InvalidRequestError("--level requires --target")

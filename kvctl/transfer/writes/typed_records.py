@@ -7,6 +7,7 @@ read misses an earlier load of the same total, `crdt.total_of` counts that total
 
 from __future__ import annotations
 
+from kvctl.text.command_hints import Remedy
 from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.errors import InvalidRequestError
@@ -23,13 +24,15 @@ def check_fits_linearizable(record: LoadedRecord) -> None:
         raise InvalidRequestError(
             "the counter's subtotals expire at different times, but a linearizable key has one "
             "expiry",
-            hint="remove `by_expiry` from the record, and import it with `kvctl load`",
+            hint=Remedy("remove `by_expiry` from the record, and import it with {}", ("load",)),
         )
     if len(record.versions) > 1:
         raise InvalidRequestError(
             f"the record has {len(record.versions)} siblings, but a linearizable key holds one "
             "value",
-            hint="run `kvctl resolve KEY` in the source cluster, then export the key again",
+            hint=Remedy(
+                "run {} in the source cluster, then export the key again", ("resolve", "KEY")
+            ),
         )
 
 

@@ -232,7 +232,9 @@ def test_status_and_doctor_report_active_faults_and_missing_sidecars(
 def test_request_via_a_stopped_node_reports_that_it_is_not_running(
     supervised: MockMethod, kvctl: Command, store: FakeClient
 ) -> None:
-    store.failures["k"] = ClusterUnreachableError("n1 could not be asked: it refused.")
+    store.failures["k"] = ClusterUnreachableError(
+        "n1 could not be asked: it refused.", nodes=["n1"]
+    )
     supervised("running_pids", {"n2": 7})
     outcome = kvctl("get", "k", "--via", "n1")
     assert outcome.code == 5

@@ -35,27 +35,20 @@ def test_missing_cluster_exits_with_code_5_and_a_hint(kvctl: Command) -> None:
 
 @pytest.mark.usefixtures("shop")
 @pytest.mark.parametrize(
-    ("message", "names_stopped_node"),
-    [
-        ("n2 did not respond", True),
-        ("no response from node 'n2'", True),
-        ("cannot reach n2: n2 refused the connection", True),
-        ("no response from n1", False),
-        ("no response from n22", False),
-        ("n2 refused the connection, n3 refused the connection", False),
-    ],
+    ("nodes", "names_stopped_node"),
+    [(["n2"], True), ([], False), (["n1"], False), (["n2", "n3"], False), (["n99"], False)],
 )
 def test_an_unreachable_node_that_is_stopped_is_recognized_in_any_wording(
-    message: str,
+    nodes: list[str],
     names_stopped_node: bool,
     kvctl: Command,
     store: FakeClient,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(BuiltinEngine, "running_pids", lambda _: {"n1": 1})
-    store.failures["k"] = ClusterUnreachableError(message)
+    store.failures["k"] = ClusterUnreachableError("no response", nodes=nodes)
     stopped = "error: n2 is not running\nhint: run `kvctl start n2` to start it\n"
-    assert kvctl("get", "k") == (5, b"", stopped if names_stopped_node else f"error: {message}\n")
+    assert kvctl("get", "k") == (5, b"", stopped if names_stopped_node else "error: no response\n")
 
 
 @needs_full_device

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import InvalidRequestError
 
@@ -68,7 +69,9 @@ def read_statements(path: Path) -> list[Statement]:
         if keyword in _CQLSH_COMMANDS:
             raise InvalidRequestError(
                 f"{path}, line {line}: {keyword} is a cqlsh command, not a CQL statement",
-                hint="remove it, or run the file with `kvctl exec -- cqlsh -f FILE`",
+                hint=Remedy(
+                    "remove it, or run the file with {}", ("exec", "--", "cqlsh", "-f", "FILE")
+                ),
             )
         statements.append(Statement(path, line, keyword, text[first.start() : end]))
     return statements

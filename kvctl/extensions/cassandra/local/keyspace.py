@@ -18,6 +18,7 @@ from kvctl.extensions.cassandra.local.tokens import (
     configured_replication,
     replica_sets,
 )
+from kvctl.text.command_hints import Remedy
 from kvctl.text.store_url import StoreUrl, parse_url
 
 KEYSPACE = "kvctl"
@@ -34,7 +35,8 @@ def serving_nodes(cluster: LocalCluster) -> list[str]:
     if not names:
         state = "has no node that accepts clients" if running else "is not running"
         raise ClusterUnreachableError(
-            f"cluster {cluster.directory.name!r} {state}", hint="run `kvctl up` to start it"
+            f"cluster {cluster.directory.name!r} {state}",
+            hint=Remedy("run {} to start it", ("up",)),
         )
     return names
 

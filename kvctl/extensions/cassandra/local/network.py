@@ -36,6 +36,7 @@ from kvctl.extensions.cassandra.local.proxy import NetworkPlan, ProxyStatus
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, kill_processes, process_state
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import check_port
+from kvctl.text.command_hints import Remedy
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, LinkFault
@@ -118,7 +119,7 @@ class ProxiedNetwork:
             if len(plan.faults) >= FAULTS_MAX:
                 raise InvalidRequestError(
                     f"too many active faults: the limit is {FAULTS_MAX}",
-                    hint="run `kvctl heal` to remove them",
+                    hint=Remedy("run {} to remove them", ("heal",)),
                 )
             plan.faults_made += 1
             fault = new_fault(options, f"f{plan.faults_made}", selector.kind, links)
@@ -234,5 +235,5 @@ class ProxiedNetwork:
                 )
         raise WaitTimeoutError(
             f"the network proxy (process {proxy.pid}) is not responding",
-            hint="run `kvctl down`, then `kvctl up`",
+            hint=Remedy("run {}, then {}", ("down",), ("up",)),
         )

@@ -18,6 +18,7 @@ from kvctl.extensions.cassandra.local.node_log import (
 from kvctl.extensions.cassandra.local.processes import active_nodes
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
+from kvctl.text.command_hints import Remedy
 
 _POLL_INTERVAL_S = 0.25
 _EXTENSIONS_MAX = 10
@@ -55,7 +56,7 @@ def wait_until_ready(
         if now_s - progress_s >= timeout_s or now_s - started_s >= timeout_s * _EXTENSIONS_MAX:
             raise WaitTimeoutError(
                 f"timed out after {now_s - started_s:.0f}s waiting for the nodes: {obstacle}",
-                hint="run `kvctl logs` to find the cause, or increase --timeout",
+                hint=Remedy("run {} to find the cause, or increase --timeout", ("logs",)),
             )
         time.sleep(_POLL_INTERVAL_S)
 

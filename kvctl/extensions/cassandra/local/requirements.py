@@ -14,6 +14,7 @@ import psutil
 from kvctl.errors import NodeStartError
 from kvctl.extensions.cassandra.local.install import DEFAULT_VERSION
 from kvctl.extensions.cassandra.local.settings import INITIAL_HEAP_MB, Settings, chosen_heap_mb
+from kvctl.text.command_hints import Remedy
 from kvctl.text.install_hints import extra_hint
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
@@ -79,5 +80,5 @@ def check_memory(nodes: int, settings: Settings) -> None:
         raise NodeStartError(
             f"not enough memory for {pluralize(nodes, 'Cassandra node')}: "
             f"about {needed_mb} MB needed, {available_mb} MB available",
-            hint="start fewer nodes, or stop other programs or clusters (see `kvctl ls`)",
+            hint=Remedy("start fewer nodes, or stop other programs or clusters (see {})", ("ls",)),
         )

@@ -57,6 +57,7 @@ from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.ports import check_ports, find_ports, is_free
 from kvctl.processes.supervisor import DOWN, schedule_action, set_paused
 from kvctl.schemas.cluster import DownDocument
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
@@ -190,7 +191,7 @@ def _reject_unsupported(options: UpOptions) -> None:
     if not {options.r, options.w} <= {None, "quorum"}:
         raise UnsupportedError(
             "the Cassandra engine does not support default quorums other than `quorum`",
-            hint="pass -r or -w to each command, as in `kvctl get KEY -r one`",
+            hint=Remedy("pass -r or -w to each command, as in {}", ("get", "KEY", "-r", "one")),
         )
 
 
@@ -222,7 +223,7 @@ def _create(
     if any(directory.path.glob("nodes/*/*")):
         raise HomeError(
             f"{directory.path} contains node data, but cluster.json is missing",
-            hint="restore cluster.json, or run `kvctl down --purge` to delete the data",
+            hint=Remedy("restore cluster.json, or run {} to delete the data", ("down", "--purge")),
         )
     # Processes of a deleted cluster with this name would be mistaken for the new cluster's.
     kill_processes([found.identity for found in find_processes(directory)])

@@ -42,6 +42,7 @@ from kvctl.extensions.targets.target import (
     FaultLifecycle,
     RequestOptions,
 )
+from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import parse_duration
 from kvctl.text.store_url import StoreUrl
 from kvctl_node.config import QuorumConfig
@@ -115,7 +116,7 @@ class CassandraTarget(ExternalTarget):
         if self.missing_schema():
             raise InvalidRequestError(
                 f"table {self._table} does not exist",
-                hint="run `kvctl load` with the same --target to create it",
+                hint=Remedy("run {} with the same --target to create it", ("load",)),
             )
         return prepare_statements(self.session, self._table, self._levels.read, self._levels.write)
 
