@@ -15,6 +15,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
+from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
@@ -48,7 +49,7 @@ def start(
     """
     with report_nodes_on_interrupt(run):
         affected = _engine_for_selection(run, nodes, everyone).start(*nodes, wait=not no_wait)
-    _show(run, "started", affected)
+    _show(run, "start", affected)
 
 
 @command("stop", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -67,7 +68,7 @@ def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
         require_name_if_ephemeral(run, "stop")
     grace_s = run.options.timeout or 10.0
     affected = _engine_for_selection(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
-    _show(run, "stopped", affected, for_)
+    _show(run, "stop", affected, for_)
 
 
 def _has_foreground_command(run: Invocation) -> bool:
@@ -106,7 +107,7 @@ def restart(
     with report_nodes_on_interrupt(run):
         engine = _engine_for_selection(run, nodes, everyone)
         affected = engine.restart(*nodes, wait=not no_wait, rolling=rolling)
-    _show(run, "restarted", affected)
+    _show(run, "restart", affected)
 
 
 @command("kill", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -120,7 +121,7 @@ def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl kill n2
       kvctl kill n1,n2 --for 30s
     """
-    _show(run, "killed", _engine_for_selection(run, nodes, everyone).kill(*nodes, for_s=for_), for_)
+    _show(run, "kill", _engine_for_selection(run, nodes, everyone).kill(*nodes, for_s=for_), for_)
 
 
 @command("pause", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -133,9 +134,7 @@ def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: Fo
       kvctl pause n2
       kvctl pause n2 --for 10s
     """
-    _show(
-        run, "paused", _engine_for_selection(run, nodes, everyone).pause(*nodes, for_s=for_), for_
-    )
+    _show(run, "pause", _engine_for_selection(run, nodes, everyone).pause(*nodes, for_s=for_), for_)
 
 
 @command("resume", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -147,7 +146,7 @@ def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None
     Examples:
       kvctl resume n2
     """
-    _show(run, "resumed", _engine_for_selection(run, nodes, everyone).resume(*nodes))
+    _show(run, "resume", _engine_for_selection(run, nodes, everyone).resume(*nodes))
 
 
 @command("wipe", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -180,7 +179,7 @@ def wipe(
             if not confirm(run, error.message):
                 return ExitCode.NO
             affected = engine.wipe(*nodes, wait=not no_wait, force=True)
-    _show(run, "wiped", affected)
+    _show(run, "wipe", affected)
     if affected:
         run.out.note_if_table(
             "a wiped node does not count toward read quorums until it is rebuilt from the other "
@@ -214,7 +213,8 @@ def _engine_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: b
     return run.engine
 
 
-def _show(run: Invocation, verb: str, nodes: tuple[str, ...], for_s: float | None = None) -> None:
+def _show(run: Invocation, action: str, nodes: tuple[str, ...], for_s: float | None = None) -> None:
+    verb = PAST_TENSE[action]
     document = {verb: list(nodes), "for_s": for_s} if for_s else {verb: list(nodes)}
     names = ", ".join(nodes)
     if run.out.format is not OutputFormat.TABLE:
@@ -224,7 +224,7 @@ def _show(run: Invocation, verb: str, nodes: tuple[str, ...], for_s: float | Non
     if not nodes:
         run.out.note_if_table(f"nothing to do: no nodes needed to be {verb}")
     elif for_s:
-        undo = "resume" if verb == "paused" else "restart"
+        undo = "resume" if action == "pause" else "restart"
         run.out.note_if_table(f"{names} will {undo} automatically in {format_duration(for_s)}")
 
 

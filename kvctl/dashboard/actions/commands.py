@@ -57,7 +57,8 @@ from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.engine.base import Engine
+    from kvctl.engine.action_text import PAST_TENSE
+from kvctl.engine.base import Engine
 
 ResolvedCommand = Action | str
 """An action on the cluster, or a Textual action string for the application."""
@@ -146,14 +147,14 @@ def _expand_nodes(view: ClusterView, args: Sequence[str]) -> list[str]:
 
 
 _PROCESS_COMMANDS = {
-    "kill": ("killed", "start", ProcessStatus.DEAD),
-    "start": ("started", "kill", ProcessStatus.RUNNING),
-    "stop": ("stopped", "start", ProcessStatus.STOPPED),
-    "pause": ("paused", "resume", ProcessStatus.PAUSED),
-    "resume": ("resumed", "pause", ProcessStatus.RUNNING),
-    "restart": ("restarted", "", ProcessStatus.RUNNING),
+    "kill": ("start", ProcessStatus.DEAD),
+    "start": ("kill", ProcessStatus.RUNNING),
+    "stop": ("start", ProcessStatus.STOPPED),
+    "pause": ("resume", ProcessStatus.PAUSED),
+    "resume": ("pause", ProcessStatus.RUNNING),
+    "restart": ("", ProcessStatus.RUNNING),
 }
-"""Each command's past tense, inverse command and resulting process state."""
+"""Each command's inverse command and resulting process state."""
 
 
 def _selected_nodes(view: ClusterView, line: CommandLine) -> list[str]:
@@ -169,7 +170,7 @@ def _process(view: ClusterView, line: CommandLine) -> Action:
 
 
 def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action:
-    past_tense, inverse, process = _PROCESS_COMMANDS[name]
+    inverse, process = _PROCESS_COMMANDS[name]
     if name in START_COMMANDS:
         options["wait"] = False
 
@@ -187,7 +188,7 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
             is_done = wait_for_response(engine, changed, timeout_s=STARTUP_TIMEOUT_S)
         else:
             is_done = False  # A Cassandra node takes too long to start for the action to wait.
-        verb = past_tense if is_done else f"{name}ing"
+        verb = PAST_TENSE[name] if is_done else f"{name}ing"
         return ActionResult(
             f"{verb} {format_names(changed)}",
             _process_action(inverse, changed) if inverse else None,
