@@ -3,6 +3,7 @@
 import pytest
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster, expect_reply
+from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config.data_centers import ConsistencyLevel
@@ -75,6 +76,19 @@ def test_conflict_scan_reads_only_conflicted_keys(cluster, monkeypatch: pytest.M
     assert isinstance(first, ScanDone)
     assert len(first.entries) == 1 and first.next_partition >= 0
     assert cluster.scan("n2", conflicts_only=True, prefix="re").entries[0][0] == b"rent"
+
+
+@pytest.mark.parametrize("page_keys", [1, 2, 5])
+def test_conflict_scan_omits_no_key_at_a_page_boundary(page_keys, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("kvctl.client.scans.SCAN_PAGE_KEYS", page_keys)
+    cluster = SimulatedCluster(3)
+    keys = [f"torn{number:02}" for number in range(12)]
+    for key in keys:
+        cluster.put("n1", key, "one", kind=PutKind.BLIND, w=3)
+        cluster.put("n1", key, "two", kind=PutKind.BLIND, w=3)
+    cluster.run_for(2)  # Wait for the Merkle trees to be built.
+    client = Driver(cluster, 0).client("reader")
+    assert sorted(result.text for result in client.scan(conflicts_only=True)) == keys
 
 
 def test_local_scan_needs_only_majority_of_local_dc():
