@@ -22,7 +22,7 @@ class GlobalOptions(Struct, frozen=True):
     cluster: Annotated[
         str | None,
         *("-c", "--cluster", "NAME"),
-        "Cluster to use (default: $KVCTL_CLUSTER, or the only cluster if there is just one).",
+        "Cluster to use (default: $KVCTL_CLUSTER, else `default`, else the only cluster).",
         complete_clusters,
     ] = None
     output: Annotated[

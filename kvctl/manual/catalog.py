@@ -31,7 +31,7 @@ GUIDE_GROUPS = {
 
 REFERENCE_GROUPS = {
     "Concepts": ("architecture", "guarantees", "performance", "glossary"),
-    "Command line": ("commands", "coming-from", "troubleshooting"),
+    "Command line": ("commands", "coming-from", "troubleshooting", "benchmarks"),
     "Formats": ("settings", "scenarios", "json", "protocol"),
 }
 """The pages in `reference` that do not belong to a guide, by subject."""

@@ -117,44 +117,12 @@ def bench(
 ) -> ExitCode:
     """Measure throughput and latency, verifying every read.
 
-    The keys start with `bench/`. To measure linearizable keys, create the cluster with
-    `kvctl up --linearizable bench/`.
+    The keys start with `bench/`, and are deleted afterward. Each error is `rejected` (the request
+    had no effect), `indeterminate` (its outcome is unknown) or `wrong` (the value is incorrect, or
+    staler than the quorums permit). After any error, the exit code is 1. Ctrl-C stops the run
+    early, and prints the results so far.
 
-    -r and -w apply to this run's requests alone, and determine which stale reads are wrong. On the
-    built-in engine, the cluster's quorums still apply to --verify, to the final deletes, and to any
-    read that a node needs for a write.
-
-    Each error is `rejected` (the request had no effect), `indeterminate` (its outcome is unknown)
-    or `wrong` (the value is incorrect, or staler than the quorums permit). After any error, the
-    exit code is 1. Ctrl-C or SIGTERM stops the run early. The command then prints the results so
-    far, and how to delete the keys.
-
-    The latency of successful requests is reported as p50, p95, p99, p99.9 (`p999_ms`) and maximum.
-    `write_gap_ms` is the longest time without a successful write.
-
-    With --interval, a row shows the requests that completed in each interval after the warm-up. A
-    request counts once, however many nodes the client tried. During a stall, the row also reports
-    the requests that are still waiting. `-o jsonl` streams the rows before the summary, and
-    `-o json` lists them in it. The run continues even if a reader such as `head` exits.
-
-    By default, each client keeps a fixed number of requests in flight. With --rate, requests follow
-    a fixed schedule, and latency is measured from each request's scheduled time. Requests that a
-    stall delays past the end of the run still count. A client that is behind schedule by then keeps
-    sending for up to one more second, and reports the remaining requests as missed. The rate does
-    not apply while the keys are first written, so use --keys to shorten that burst.
-
-    With --verify, the command then looks for the last acknowledged write of every key, and waits up
-    to 15 seconds for nodes to return and for hints to be delivered. A key is reported as lost if
-    none of its replicas has that write, and the exit code is 1. If the write could be on a node
-    that is down, in a hint or in a token range that is moving, the key is reported as unchecked
-    instead. The exit code is then 7, or 1 if a request failed or the key could not be read at all.
-    With --target or on a local Cassandra cluster, a key counts as lost if a read of all replicas
-    misses the write, which on Cassandra requires `-r all`.
-
-    If the keys cannot be written at the start or deleted afterward, the exit code is that of the
-    failed request, unless a key was lost. The deletes wait up to five seconds for pending hints. A
-    write that only an unreachable node holds can reappear later; --cleanup deletes it. --cleanup
-    recognizes a benchmark's keys by a checksum, so it keeps your own keys under `bench/`.
+    See `kvctl help benchmarks` for the quorums, the schedule, --verify and the cleanup.
 
     Examples:
       kvctl bench                                    write for 10 seconds
