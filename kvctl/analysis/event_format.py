@@ -44,8 +44,6 @@ from kvctl_node.protocol.events import (
     MerkleRound,
     NodeEvent,
     NodeStarted,
-    PeerLate,
-    PeerPrompt,
     PeerReachable,
     PeerUnreachable,
     QuorumChanged,
@@ -68,7 +66,6 @@ _STATES: dict[type[NodeEvent], str] = {
 
 Being up takes both a new heartbeat and direct contact, so neither report says that alone.
 """
-PACE_KINDS = frozenset(types_by_kind((PeerLate, PeerPrompt)))
 EXIT_REASONS = ("connection closed", "stopping")
 """The reasons of `peer_unreachable` that mean that the peer's process has ended."""
 GROUP_GAP_MAX_MS = 10_000

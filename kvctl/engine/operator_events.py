@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import Enum
 
+from kvctl.engine.action_text import PAST_TENSE
 from kvctl_node.protocol.events import MemberEvent, NodeEvent, types_by_kind
 
 OPERATOR = "(operator)"
@@ -34,7 +35,7 @@ class OperatorAction(Enum):
 
     @property
     def past_tense(self) -> str:
-        return self.value.removeprefix("operator_")
+        return PAST_TENSE[self.name.lower()]
 
     @property
     def is_recovery(self) -> bool:
@@ -61,33 +62,33 @@ class ActionEvent(MemberEvent, frozen=True):
 
 
 class OperatorKilled(ActionEvent, frozen=True, tag="operator_killed"):
-    template = "killed {member}"
+    template = PAST_TENSE["kill"] + " {member}"
 
 
 class OperatorStopped(ActionEvent, frozen=True, tag="operator_stopped"):
-    template = "stopped {member}"
+    template = PAST_TENSE["stop"] + " {member}"
 
 
 class OperatorStarted(ActionEvent, frozen=True, tag="operator_started"):
-    template = "started {member}"
+    template = PAST_TENSE["start"] + " {member}"
 
 
 class OperatorPaused(ActionEvent, frozen=True, tag="operator_paused"):
-    template = "paused {member}"
+    template = PAST_TENSE["pause"] + " {member}"
 
 
 class OperatorResumed(ActionEvent, frozen=True, tag="operator_resumed"):
-    template = "resumed {member}"
+    template = PAST_TENSE["resume"] + " {member}"
 
 
 class OperatorWiped(ActionEvent, frozen=True, tag="operator_wiped"):
-    template = "wiped {member}"
+    template = PAST_TENSE["wipe"] + " {member}"
     was_running: bool = False
     """Whether the wipe began by stopping the node."""
 
 
 class OperatorRemoved(ActionEvent, frozen=True, tag="operator_removed"):
-    template = "removed {member}"
+    template = PAST_TENSE["remove"] + " {member}"
 
 
 class ClusterStopped(NodeEvent, frozen=True, tag="cluster_stopped"):

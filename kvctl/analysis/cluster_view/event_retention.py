@@ -10,17 +10,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from kvctl.analysis.event_format import OUTAGE_KINDS, PACE_KINDS, RECOVERY_KINDS
+from kvctl.analysis.event_format import OUTAGE_KINDS, RECOVERY_KINDS
 from kvctl.analysis.timeline.failure_periods import FAILURE_KIND, merge_reports
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
-from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.events import (
+    HintEvent,
+    NodeEvent,
+    PeerLate,
+    PeerPrompt,
+    SiblingCreated,
+    SiblingsSettled,
+    types_by_kind,
+)
 
 _TOPICS = {
     **dict.fromkeys(OUTAGE_KINDS | RECOVERY_KINDS, "liveness"),
-    **dict.fromkeys(PACE_KINDS, "paces"),
+    **dict.fromkeys(types_by_kind((PeerLate, PeerPrompt)), "paces"),
     **dict.fromkeys(INTERVENTION_KINDS, "interventions"),
-    **dict.fromkeys(("hint_stored", "hint_delivered", "hint_redirected", "hint_dropped"), "hints"),
-    **dict.fromkeys(("sibling_created", "siblings_settled"), "siblings"),
+    **dict.fromkeys(types_by_kind(HintEvent.__subclasses__()), "hints"),
+    **dict.fromkeys(types_by_kind((SiblingCreated, SiblingsSettled)), "siblings"),
 }
 """The kinds that share a topic, so that no event outlasts the one that reverses it."""
 

@@ -29,6 +29,7 @@ from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import HintKeysAnswer
+from kvctl_node.protocol.events import HintEvent, types_by_kind
 
 COLUMNS = (
     Column("HOLDER", 6),
@@ -43,7 +44,7 @@ COLUMNS = (
 )
 _HOLD = MenuItem("h", "pause all hint delivery", ("hints", "hold"))
 _RELEASE = MenuItem("r", "resume all hint delivery", ("hints", "release"))
-_EVENT_KINDS = ("hint_stored", "hint_delivered", "hint_redirected", "hint_dropped")
+_EVENT_KINDS = types_by_kind(HintEvent.__subclasses__())
 _LIST_KEY = Key(
     "tab", "key list", about="Move between the queues and the keys in the selected one."
 )

@@ -38,7 +38,6 @@ from kvctl.analysis.happened_before import (
     shiviz_log,
     sort_causally,
 )
-from kvctl.analysis.timeline.failure_periods import FAILURE_KIND
 from kvctl.analysis.timeline.incident_recovery import Leftovers
 from kvctl.analysis.timeline.incident_summary import summarize
 from kvctl.analysis.timeline.interventions import INTERVENTION_KINDS
@@ -53,11 +52,31 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN, column_hea
 from kvctl.dashboard.widgets.key_hints import Key, clickable, link_advice
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.engine.operator_events import OPERATOR, OPERATOR_KINDS
+from kvctl.engine.operator_events import OPERATOR, OPERATOR_KINDS, FaultHidden, NodeCrashed
 from kvctl.errors import HomeError
 from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, stabilize_width
-from kvctl_node.protocol.events import KeyEvent, NodeEvent
+from kvctl_node.protocol.events import (
+    CopyLost,
+    FaultLifted,
+    FaultSet,
+    HintDelivered,
+    HintDropped,
+    HintStored,
+    KeyEvent,
+    MemberAlive,
+    MemberDown,
+    MemberRefuted,
+    MemberSuspected,
+    NodeEvent,
+    PeerLate,
+    PeerPrompt,
+    PeerReachable,
+    PeerUnreachable,
+    RequestsFailed,
+    SiblingCreated,
+    WasStalled,
+)
 
 EVENTS_SHOWN_MAX = 500
 """Maximum number of rows."""
@@ -68,16 +87,16 @@ DETAILS_HEIGHT_MIN = 30
 
 _KINDS_BY_STYLE = {
     BAD: (
-        *("member_down", "node_crashed", "fault_set", "fault_hidden"),
-        *("hint_dropped", "copy_lost", FAILURE_KIND),
+        *(MemberDown, NodeCrashed, FaultSet, FaultHidden),
+        *(HintDropped, CopyLost, RequestsFailed),
     ),
     WARN: (
-        *("member_suspected", "peer_unreachable", "peer_late", "was_stalled"),
-        *("hint_stored", "sibling_created"),
+        *(MemberSuspected, PeerUnreachable, PeerLate, WasStalled),
+        *(HintStored, SiblingCreated),
     ),
     OK: (
-        *("member_alive", "peer_reachable", "peer_prompt", "member_refuted"),
-        *("hint_delivered", "fault_lifted"),
+        *(MemberAlive, PeerReachable, PeerPrompt, MemberRefuted),
+        *(HintDelivered, FaultLifted),
     ),
 }
 """The event kinds that get each style, most severe first."""
@@ -390,7 +409,7 @@ def _group_style(group: Sequence[NodeEvent]) -> str:
         return DIM
     if action := OPERATOR_KINDS.get(group[0].kind):
         return OK if action.is_recovery else BAD
-    present = {event.kind for event in group}
+    present = {type(event) for event in group}
     return next(
         (style for style, kinds in _KINDS_BY_STYLE.items() if present.intersection(kinds)), PLAIN
     )

@@ -576,14 +576,14 @@ class FaultLifted(NodeEvent, frozen=True, kw_only=True, tag="fault_lifted"):
 
 
 def types_by_kind(names: Iterable[object]) -> dict[str, type[NodeEvent]]:
-    """Return the kinds of event among the values that a module defines."""
+    """Return the kinds of event among some values, such as those that a module defines."""
     types = (item for item in names if isinstance(item, type) and issubclass(item, NodeEvent))
     return {str(item.__struct_config__.tag): item for item in types if item.template}
 
 
 EVENT_KINDS: Final = types_by_kind(globals().values())
 """The type of each kind of event that a node logs."""
-KEY_EVENTS: Final = frozenset(("key_written", "writes_skipped", "copy_stored"))
+KEY_EVENTS: Final = frozenset(types_by_kind((KeyWritten, WritesSkipped, CopyStored)))
 """The kinds that report individual writes, which are sampled at a few per second under load."""
 KeyBatch = HintStored | HintDelivered | KeysRepaired | TombstoneReaped
 """The events that cover many keys, and name the first few."""

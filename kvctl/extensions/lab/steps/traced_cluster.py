@@ -45,7 +45,18 @@ from kvctl_node.protocol.client_messages import (
     PutDone,
 )
 from kvctl_node.protocol.codec import encode_frame
-from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
+from kvctl_node.protocol.events import (
+    KEY_EVENTS,
+    CopiesBroughtHome,
+    MapChainRead,
+    MerkleBuilt,
+    NodeEvent,
+    PeerReachable,
+    PeerUnreachable,
+    RequestsFailed,
+    SiblingCreated,
+    SiblingsSettled,
+)
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link, LinkFault
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.protocol.primary_quorums import count_shortfall
@@ -57,10 +68,10 @@ LATENCY_S = 0.0002
 """The latency of an automatically delivered message."""
 DEFAULT_AUTO_GROUPS = (PINGS, GOSSIP, MAP)
 """The message groups that are delivered automatically until a `hold` step names them."""
-REDUNDANT_EVENTS = KEY_EVENTS | {
-    *("sibling_created", "siblings_settled", "copies_brought_home", "merkle_built"),
-    *("peer_reachable", "peer_unreachable", "map_chain_read", "requests_failed"),
-}
+REDUNDANT_EVENTS = (
+    *(SiblingCreated, SiblingsSettled, CopiesBroughtHome, MerkleBuilt),
+    *(PeerReachable, PeerUnreachable, MapChainRead, RequestsFailed),
+)
 """Node events that are left out of the journal because other entries cover them."""
 KEYS_LISTED_MAX = 3
 CRASH_POINTS = {
@@ -218,7 +229,7 @@ class TracedCluster(SimulatedCluster):
             seq=self._event_counts[name, generation],
         )
         self.node_events.append(node_event)
-        if event.kind not in REDUNDANT_EVENTS:
+        if event.kind not in KEY_EVENTS and not isinstance(event, REDUNDANT_EVENTS):
             self.note(name, describe_events([node_event]).removeprefix(f"{name} "))
 
     def log_action(self, action: OperatorAction, name: str) -> None:

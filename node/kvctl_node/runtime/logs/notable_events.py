@@ -12,73 +12,66 @@ from collections.abc import Iterable
 from logging import ERROR, INFO, WARNING
 from typing import Final
 
+from kvctl_node.protocol import events
 from kvctl_node.protocol.event_text import describe_action
-from kvctl_node.protocol.events import (
-    ChangeTakenBack,
-    HintDelivered,
-    HintStored,
-    MapForced,
-    MapLearned,
-    MerkleRound,
-    NodeEvent,
-)
+from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.runtime.logs.node_log import LOGGER_NAME, REPEAT_KEY
 
-_LEVELS_BY_COMPONENT: Final = {
+_LEVELS_BY_COMPONENT: Final[dict[str, dict[type[NodeEvent], int]]] = {
     "gossip": {
-        "member_alive": INFO,
-        "peer_prompt": INFO,
-        "peer_late": WARNING,
-        "peer_unreachable": WARNING,
-        "member_suspected": WARNING,
-        "member_down": WARNING,
-        "member_new_disk": WARNING,
-        "message_refused": WARNING,
-        "was_stalled": WARNING,
+        events.MemberAlive: INFO,
+        events.PeerPrompt: INFO,
+        events.PeerLate: WARNING,
+        events.PeerUnreachable: WARNING,
+        events.MemberSuspected: WARNING,
+        events.MemberDown: WARNING,
+        events.MemberNewDisk: WARNING,
+        events.MessageRefused: WARNING,
+        events.WasStalled: WARNING,
     },
     "hints": {
-        "hint_stored": INFO,
-        "hint_delivered": INFO,
-        "hint_redirected": INFO,
-        "hint_dropped": WARNING,
-        "copies_brought_home": INFO,
+        events.HintStored: INFO,
+        events.HintDelivered: INFO,
+        events.HintRedirected: INFO,
+        events.HintDropped: WARNING,
+        events.CopiesBroughtHome: INFO,
     },
     "repair": {
-        "keys_repaired": INFO,
-        "copies_proven": INFO,
-        "tombstone_reaped": INFO,
-        "rebuild_started": INFO,
-        "rebuild_finished": INFO,
-        "screening_started": INFO,
-        "screening_finished": INFO,
-        "scrub_records_kept": WARNING,
-        "forgotten_copies_dropped": INFO,
+        events.KeysRepaired: INFO,
+        events.CopiesProven: INFO,
+        events.TombstoneReaped: INFO,
+        events.RebuildStarted: INFO,
+        events.RebuildFinished: INFO,
+        events.ScreeningStarted: INFO,
+        events.ScreeningFinished: INFO,
+        events.ScrubRecordsKept: WARNING,
+        events.ForgottenCopiesDropped: INFO,
     },
     "topology": {
-        "map_learned": INFO,
-        "gain_started": INFO,
-        "gain_finished": INFO,
-        "member_left": INFO,
-        "removed_from_cluster": INFO,
-        "quorum_changed": INFO,
-        "autoscale_decided": INFO,
-        "change_taken_back": WARNING,
-        "map_forced": WARNING,
-        "removed_member_refused": WARNING,
-        "map_differs": ERROR,
-        "ring_differs": ERROR,
+        events.MapLearned: INFO,
+        events.GainStarted: INFO,
+        events.GainFinished: INFO,
+        events.MemberLeft: INFO,
+        events.RemovedFromCluster: INFO,
+        events.QuorumChanged: INFO,
+        events.AutoscaleDecided: INFO,
+        events.ChangeTakenBack: WARNING,
+        events.MapForced: WARNING,
+        events.RemovedMemberRefused: WARNING,
+        events.MapDiffers: ERROR,
+        events.RingDiffers: ERROR,
     },
     "storage": {
-        "table_replaced": INFO,
-        "disk_is_new": WARNING,
-        "disk_is_older": WARNING,
-        "table_given_up": WARNING,
-        "quarantine_kept": WARNING,
-        "scan_incomplete": WARNING,
-        "copy_lost": ERROR,
-        "table_quarantined": ERROR,
+        events.TableReplaced: INFO,
+        events.DiskIsNew: WARNING,
+        events.DiskIsOlder: WARNING,
+        events.TableGivenUp: WARNING,
+        events.QuarantineKept: WARNING,
+        events.ScanIncomplete: WARNING,
+        events.CopyLost: ERROR,
+        events.TableQuarantined: ERROR,
     },
-    "faults": {"fault_set": WARNING, "fault_lifted": INFO},
+    "faults": {events.FaultSet: WARNING, events.FaultLifted: INFO},
 }
 NOTABLE_EVENTS: Final = {
     kind: (logging.getLogger(f"{LOGGER_NAME}.{component}"), level)
@@ -89,12 +82,12 @@ NOTABLE_EVENTS: Final = {
 _REQUESTED_REPAIR: Final = (logging.getLogger(f"{LOGGER_NAME}.repair"), INFO)
 
 
-def log_notable_events(node: str, events: Iterable[NodeEvent]) -> None:
+def log_notable_events(node: str, recorded: Iterable[NodeEvent]) -> None:
     """Log the events that an operator would look for, and skip the rest."""
-    for event in events:
-        if event.kind in NOTABLE_EVENTS:
-            _log(node, event, *NOTABLE_EVENTS[event.kind])
-        elif isinstance(event, MerkleRound) and event.trigger == "command":
+    for event in recorded:
+        if type(event) in NOTABLE_EVENTS:
+            _log(node, event, *NOTABLE_EVENTS[type(event)])
+        elif isinstance(event, events.MerkleRound) and event.trigger == "command":
             _log(node, event, *_REQUESTED_REPAIR)
 
 
@@ -102,10 +95,10 @@ def _log(node: str, event: NodeEvent, logger: logging.Logger, level: int) -> Non
     """Log one event, with a rate limit per subject so that one peer cannot crowd out another."""
     subject = (
         event.epoch
-        if isinstance(event, MapLearned | MapForced | ChangeTakenBack)
+        if isinstance(event, events.MapLearned | events.MapForced | events.ChangeTakenBack)
         else event.subject
     )
     # The end of a long hint delivery has its own limit, so that it follows any suppressed lines.
-    is_drained = isinstance(event, HintStored | HintDelivered) and not event.queued
+    is_drained = isinstance(event, events.HintStored | events.HintDelivered) and not event.queued
     repeat_key = (event.kind, subject, is_drained)
     logger.log(level, "%s %s", node, describe_action(event), extra={REPEAT_KEY: repeat_key})

@@ -48,7 +48,9 @@ def test_state_changes_are_logged_but_requests_and_routine_work_are_not(tmp_path
 
 
 def test_notable_kinds_exist_and_exclude_per_request_events() -> None:
-    assert NOTABLE_EVENTS.keys() <= EVENT_KINDS.keys() - KEY_EVENTS - {"read_repaired"}
+    assert NOTABLE_EVENTS.keys().isdisjoint(
+        EVENT_KINDS[kind] for kind in (*KEY_EVENTS, "read_repaired")
+    )
 
 
 def test_key_cannot_forge_a_line_or_control_the_terminal(tmp_path: Path) -> None:
