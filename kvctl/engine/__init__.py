@@ -33,7 +33,6 @@ Its arguments and results:
 * `key_copies`: the result of `inspect`, which compares the nodes' copies of a key.
   `concurrent_versions` tells siblings from versions that have not met.
 * `problems`: each kind of problem in a status, with its severity, wording and remedy.
-* `status_warnings`: the view's name for a problem.
 * `startup`: whether nodes that were started without waiting came up.
 * `repair_progress`: the keys done, the total and the time left of a rebuild, join or repair.
 * `node_survey`: what the dashboard displays about an engine that it polls.

@@ -13,7 +13,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from functools import cached_property, reduce
-from itertools import combinations, pairwise
+from itertools import chain, combinations, pairwise
 from operator import add, attrgetter
 from typing import NamedTuple, TypeVar
 
@@ -32,10 +32,10 @@ from kvctl.analysis.cluster_view.observation import (
 )
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.engine.node_selectors import nodes_by_zone
+from kvctl.engine.problems import Problem
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, responding_state
-from kvctl.engine.status_warnings import StatusWarning
 from kvctl.health.assessment import Assessment, assess
-from kvctl.health.evidence import NOT_POLLED, Evidence, Layout
+from kvctl.health.evidence import NOT_POLLED, Layout, build_evidence
 from kvctl.processes.client_load import SILENCE_MS, LoadSource, Outcomes
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.sections import TimingConfig
@@ -363,7 +363,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The prefixes of the linearizable keys. The empty prefix matches every key."""
     allow_stale: bool = False
     """The cluster's `allow_stale` setting."""
-    reported_warnings: tuple[StatusWarning, ...] = ()
+    reported_warnings: tuple[Problem, ...] = ()
     """The warnings of the latest health check, which runs less often than the polls."""
     side_letters: Mapping[str, str] = {}
     """The letter of each node's side, if the user has planned the current network partition."""
@@ -412,7 +412,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return {**zones, **self.data_centers}
 
     @cached_property
-    def warnings(self) -> Mapping[str, tuple[StatusWarning, ...]]:
+    def warnings(self) -> Mapping[str, tuple[Problem, ...]]:
         """The current warnings by node name. Those about no particular node have the key "".
 
         A warning is omitted if its node has changed state since the health check that reported it.
@@ -420,7 +420,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         states = {
             name: node.snapshot.state if node.answers else "" for name, node in self.nodes.items()
         }
-        current: dict[str, tuple[StatusWarning, ...]] = {}
+        current: dict[str, tuple[Problem, ...]] = {}
         for warning in self.reported_warnings:
             if warning.node_state in (None, states.get(warning.node)):
                 current[warning.node] = (*current.get(warning.node, ()), warning)
@@ -455,15 +455,13 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
                 self.allow_stale,
                 self.is_last_write_wins,
             )
-        nodes = self.nodes.items()
         return assess(
-            Evidence(
-                {name: node.state for name, node in nodes},
-                {name: node.snapshot for name, node in nodes if node.answers},
+            build_evidence(
+                ((name, node.state, node.snapshot) for name, node in self.nodes.items()),
                 self.replica_timeout_ms,
-                tuple(self.faults.values()),
+                self.faults.values(),
                 layout,
-                {name: node.snapshot for name, node in nodes if not node.answers},
+                chain.from_iterable(self.warnings.values()),
             )
         )
 
