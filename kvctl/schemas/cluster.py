@@ -389,6 +389,13 @@ class GatewayDocument(GatewayState):
     """The HTTP gateway's state, present only if it is enabled and no gateway was named."""
 
 
+class DashboardDocument(Document):
+    """The output of `kvctl dashboard --web`, which is printed once the server is listening."""
+
+    url: str
+    """URL to open in a browser, including the secret token."""
+
+
 class UpDocument(Document, kw_only=True):
     """The output of `kvctl up`."""
 

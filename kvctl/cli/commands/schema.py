@@ -85,6 +85,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "config-set": (settings.QuorumChange,),
     "config-show": (ClusterConfig, settings.ServerSettingsDocument),
     "conflicts": (data.ConflictDocument,),
+    "dashboard": (cluster.DashboardDocument,),
     "del-keys": (data.DeleteKeysDocument,),
     "del-prefix": (data.DeletePrefixDocument,),
     "demo": (DemoResult,),
