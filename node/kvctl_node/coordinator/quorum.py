@@ -128,10 +128,10 @@ class Quorum:
 
     @property
     def awaits_primary(self) -> bool:
-        """Whether a primary has yet to reply in a group in which too few have acknowledged."""
+        """Whether a group lacks primaries, and those that have yet to reply would be enough."""
         waiting = [node for node in self.nodes if self.is_waiting_for(node)]
         return any(
-            group.count_primaries(self.acked) < group.needed and group.count_primaries(waiting)
+            0 < group.needed - group.count_primaries(self.acked) <= group.count_primaries(waiting)
             for group in self.groups
         )
 
