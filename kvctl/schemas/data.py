@@ -126,7 +126,8 @@ class GetDocument(Document, kw_only=True):
     """The data center that served a read at level `local` or `each` in place of the client's own.
     Absent otherwise."""
     possibly_stale: bool | UnsetType = UNSET
-    """True if the read had no quorum, and fell back on `--allow-stale`. Absent otherwise."""
+    """True if the read had to do without R primary replicas: fallback nodes completed its quorum,
+    or it fell back on `--allow-stale`. Absent otherwise."""
     missing_primaries: list[str] | UnsetType = UNSET
     """The primary replicas that did not respond to a possibly stale read."""
     revision: int | UnsetType = UNSET
