@@ -30,7 +30,8 @@ Internal modules, in the order in which a request passes through them:
 * `request`: tracks a request's attempts. `outcome` derives its outcome from them.
 * `request_loop`: runs the turns in which `dispatch` routes requests, `replies` completes or retries
   them, and `timeouts` expires them. `write_fences` holds a write back while a canceled one could
-  still replace it, and `read_window` limits the bytes of reads in flight.
+  still replace it, and `read_window` limits the bytes of reads in flight. `adaptive_window` fits
+  the bytes that a bulk operation has in flight to their latency.
 * `routing`: selects the coordinator, and has the table of the states in which a node is avoided.
   `topology_refresh` keeps its topology and connections current.
 * `slow_nodes`: finds the nodes that keep requests waiting. `detours` sends new requests around

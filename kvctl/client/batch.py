@@ -46,6 +46,7 @@ from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
+    from kvctl.client.adaptive_window import AdaptiveWindow
     from kvctl_node.causality.backup_restore import BackupObject
 
 IN_FLIGHT_MAX = 65_536
@@ -125,6 +126,8 @@ class Batch(ReadWriteBatch):
         """Number of requests that have been submitted and have not completed."""
         self._outstanding_bytes = 0
         self._in_flight = in_flight
+        self._bytes_max = WINDOW_BYTES
+        self._window: AdaptiveWindow | None = None
         self._read_bytes_max = read_limit(in_flight)
         self._loop = loop
         self._builder = builder
@@ -403,7 +406,8 @@ class Batch(ReadWriteBatch):
     @property
     def room(self) -> int:
         """Number of free slots, or 0 if the batch has reached its size limit."""
-        return self._in_flight - self.outstanding if self._outstanding_bytes < WINDOW_BYTES else 0
+        is_full = self._outstanding_bytes >= self._bytes_max
+        return 0 if is_full else self._in_flight - self.outstanding
 
     def check(
         self, key: str | bytes, value: str | bytes | None, *, context: str | None = None
@@ -516,7 +520,7 @@ class Batch(ReadWriteBatch):
         size = pending.content_bytes
         if (
             not 0 < self.outstanding < self._in_flight
-            or self._outstanding_bytes >= WINDOW_BYTES
+            or self._outstanding_bytes >= self._bytes_max
             or self._outstanding_bytes + size > IN_FLIGHT_BYTES_MAX
         ):
             self._apply_backpressure(size)
@@ -546,7 +550,7 @@ class Batch(ReadWriteBatch):
         while (
             self.outstanding >= self._in_flight
             or (self.outstanding and self._outstanding_bytes + size > IN_FLIGHT_BYTES_MAX)
-            or (self._outstanding_bytes >= WINDOW_BYTES and not self._loop.is_in_turn)
+            or (self._outstanding_bytes >= self._bytes_max and not self._loop.is_in_turn)
         ):
             self._loop.turn()
 
@@ -554,6 +558,9 @@ class Batch(ReadWriteBatch):
         """Free a completed request's slot, and release the next request for the same key."""
         self.outstanding -= 1
         self._outstanding_bytes -= pending.content_bytes
+        if self._window is not None:
+            self._window.observe(pending)
+            self._bytes_max = self._window.bytes_max
         if pending.failure is not None:
             self._failures.add(pending, has_callback=pending.on_done is not None)
         if self._completed is not None:
@@ -570,3 +577,8 @@ class Batch(ReadWriteBatch):
                 self._loop.submit(successor)
         else:
             del self._last_by_key[pending.key]
+
+
+def follow_window(batch: Batch, window: AdaptiveWindow) -> None:
+    """Make a batch keep within the limit of `window`, which learns from its requests."""
+    batch._window, batch._bytes_max = window, window.bytes_max

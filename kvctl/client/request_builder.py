@@ -333,10 +333,15 @@ class RequestBuilder:
     ) -> PendingPut:
         """Build a put that replaces the versions covered by `context` with those from a backup."""
         # Imported here because only a restore needs it, and `kvctl get` must start quickly.
-        from kvctl_node.causality import backup_restore  # noqa: PLC0415
+        from kvctl_node.causality.backup_restore import (  # noqa: PLC0415
+            count_plain_siblings,
+            encode_backup_object,
+            restored_bytes_max,
+            restored_siblings_max,
+        )
 
-        plain = backup_restore.count_plain_siblings(kept)
-        plain_max = backup_restore.restored_siblings_max(self._limits)
+        plain = count_plain_siblings(kept)
+        plain_max = restored_siblings_max(self._limits)
         if plain > plain_max:
             raise TooLargeError(
                 f"the key would have {plain} siblings (the limit is {plain_max})",
@@ -346,8 +351,8 @@ class RequestBuilder:
             if value:
                 self.value_bytes(value)
         times_ms = [check_expires_ms(at_ms) for at_ms in kept.expires_ms if at_ms is not None]
-        content = backup_restore.encode_backup_object(kept)
-        if len(content) > (bytes_max := backup_restore.restored_bytes_max(self._limits)):
+        content = encode_backup_object(kept)
+        if len(content) > (bytes_max := restored_bytes_max(self._limits)):
             raise TooLargeError(
                 f"the record is too large: {len(content)} bytes (the limit is {bytes_max})",
                 hint=SIBLINGS_SIZE_HINT,

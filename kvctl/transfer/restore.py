@@ -12,6 +12,7 @@ import gzip
 import hashlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from typing import IO, cast
 
@@ -19,6 +20,7 @@ from kvctl.client import Batch, Client, GetResult, Pending
 from kvctl.client.batch_protocols import OnWrite, WriteBatch
 from kvctl.client.request import PendingGet
 from kvctl.client.results import plain_value
+from kvctl.client.scans import pages_of
 from kvctl.text.json_stream import Fragment
 from kvctl.text.plural import pluralize
 from kvctl.transfer.backup import RECORDS_FILE
@@ -210,7 +212,7 @@ class Restorer(Loader):
             self.load(client, self._prefetch(lines, reads), on_line)
         if not replace or self.tally.rejected or self.tally.indeterminate:
             return 0
-        keys = client.scan(keys_only=True)
+        keys = chain.from_iterable(pages_of(client.scan(keys_only=True)))
         extra = (result for result in keys if _digest(result.key) not in self._keys)
         return delete_scanned(
             client, extra, backpressure=self.backpressure, on_deleted=self.tally.count_deleted

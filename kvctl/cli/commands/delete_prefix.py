@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from itertools import chain, islice
 from os import fsdecode
 from typing import TYPE_CHECKING
 
@@ -12,6 +12,7 @@ from kvctl.cli.backpressure import backpressure_for
 from kvctl.cli.context import Invocation
 from kvctl.client import Client
 from kvctl.client.ordered_reads import read_in_order
+from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.schemas.data import DeletePrefixDocument
 from kvctl.terminal.output import OutputFormat, escape_line
@@ -99,7 +100,8 @@ def delete_prefix(
     hint = f"run `{scan}` to list the remaining keys, or repeat this command to delete them"
     try:
         with Progress("deleted", enabled=not run.out.quiet, unit="key") as progress:
-            deletion.run(client.scan(prefix, keys_only=True, via=options["via"]), progress)
+            pages = pages_of(client.scan(prefix, keys_only=True, via=options["via"]))
+            deletion.run(chain.from_iterable(pages), progress)
     except KeyboardInterrupt:
         run.out.warn(f"interrupted: {deletion.summary()}", hint=hint)
         raise

@@ -259,6 +259,10 @@ def parse_backup_line(line: bytes) -> tuple[str, BackupObject]:
     """
     key, record = _decode_record(line, set())
     siblings = record.siblings or []
+    if len(siblings) == 1:  # Most keys have one plain, permanent value.
+        [only] = siblings
+        if only.dot is not None and only.expires_ms is None and not _type_of(only):
+            return key, BackupObject(dict(only.version), ((*only.dot, _sibling_value(key, only)),))
     dots = [sibling.dot for sibling in siblings if sibling.dot is not None]
     if not siblings or len(dots) < len(siblings):
         raise RefusedRecordError(key, "invalid backup record: version information is missing")

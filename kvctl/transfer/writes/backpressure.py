@@ -8,6 +8,9 @@ is repeated: some node must have had a backlog, and enough nodes must be able to
 A node also rejects the requests beyond its in-flight limit, which several bulk operations can
 exceed together. That rejection names its cause, and is repeated without a backlog.
 
+On slow disks, writes can time out before `AdaptiveWindow` has reacted, or at any window. They are
+repeated too, as long as others still succeed and no node has failed.
+
 In sloppy mode, an overwrite can also succeed without the primary replicas that have a backlog, and
 miss the versions that they hold. Such a write counts as indeterminate (`backlog_error`), so it is
 repeated too.
@@ -22,6 +25,8 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kvctl.client.adaptive_window import AdaptiveWindow
+from kvctl.client.batch import Batch, follow_window
 from kvctl.client.outcome import has_cause
 from kvctl.client.request import PendingPut
 from kvctl.text.node_names import summarize_list
@@ -35,16 +40,20 @@ from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 
 if TYPE_CHECKING:
     from kvctl.client import Client, KeyValueClient
-    from kvctl.client.batch_protocols import BatchRequest
+    from kvctl.client.batch_protocols import BatchRequest, WriteBatch
 
 WAIT_MAX_S = 120.0
 """How long a write is repeated after its first failure."""
+PROGRESS_MAX_S = 30.0
+"""How long after the last successful write a slow disk still explains a timeout."""
+SLOW_COMMIT_SHARE = 0.1
+"""The share of the replica timeout at which the commits on a write's path can add up to it."""
 POLL_INTERVAL_S = 0.02
 NOTICE_INTERVAL_S = 30.0
 BACKPRESSURE_ERRORS = (OverloadedError, IndeterminateError, UnavailableError)
 """The errors that a flush backlog can cause."""
 BULK_IN_FLIGHT = 1024
-"""A write waits for two syncs, so on a slow disk the number in flight determines the throughput."""
+"""On a slow disk, the number of writes in flight determines the throughput."""
 BULK_OPERATIONS_PER_NODE = 4
 """How many bulk operations must fit within one node's `requests_in_flight_max`."""
 
@@ -93,6 +102,7 @@ class Backpressure:
         self._config = config
         self._on_wait = on_wait
         self._nodes = UsableNodes(client, config, w)
+        self._adaptive = AdaptiveWindow(config.timing.replica_timeout_ms / 1000)
         self._since_s = time.monotonic()
         """The time after which a backlog can explain the failures that are still to be examined."""
         self._next_notice_s = self._since_s
@@ -106,6 +116,11 @@ class Backpressure:
         """The depth that the nodes admit. They reject the excess, and repeating it is slow."""
         share = self._config.limits.requests_in_flight_max // BULK_OPERATIONS_PER_NODE
         return min(BULK_IN_FLIGHT, share)
+
+    def pace(self, batch: WriteBatch) -> None:
+        """Adapt a batch's bytes in flight to the latency of this operation's writes."""
+        if isinstance(batch, Batch):
+            follow_window(batch, self._adaptive)
 
     def repeat(
         self,
@@ -132,7 +147,10 @@ class Backpressure:
         deadline_s = time.monotonic() + WAIT_MAX_S
         while queue:
             if not self._wait_out_backlog(deadline_s, should_stop):
-                queue = deque(key for key in queue if _exceeded_request_limit(errors[key]))
+                if self._has_only_slow_disks():
+                    self._adaptive.shrink(time.monotonic())
+                else:
+                    queue = deque(key for key in queue if _exceeded_request_limit(errors[key]))
                 if not queue or should_stop() or not self._wait_for_room(deadline_s):
                     break
             failed_again: list[Key] = []
@@ -187,6 +205,15 @@ class Backpressure:
                 return True
             time.sleep(POLL_INTERVAL_S)
         return False
+
+    def _has_only_slow_disks(self) -> bool:
+        """Return whether slow disks explain a timeout, on a cluster that still stores writes."""
+        if time.monotonic() - self._adaptive.succeeded_at > PROGRESS_MAX_S:
+            return False
+        slow_ms = SLOW_COMMIT_SHARE * self._config.timing.replica_timeout_ms
+        return self._nodes.are_all_usable() and any(
+            (node.commit_ms or 0) >= slow_ms for node in self._nodes.status.values()
+        )
 
     def _wait_for_room(self, deadline_s: float) -> bool:
         """Let other requests finish. Return False if the writes should not be repeated."""

@@ -53,6 +53,8 @@ def delete_keys(
     def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         requests: list[BatchRequest] = []
         with client.batch(bulk_in_flight(client, backpressure), raise_errors=False) as batch:
+            if backpressure is not None:
+                backpressure.pace(batch)
             for key in keys:
                 with_context: WriteOptions = {**options, "context": contexts[key]}
                 requests.append(batch.delete(key, **with_context))

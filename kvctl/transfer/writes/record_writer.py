@@ -55,6 +55,8 @@ class RecordWriter:
         """The errors of the unfinished writes that have failed. See `resolve_failures`."""
         self._tally = tally
         self._backpressure = backpressure
+        if backpressure is not None:
+            backpressure.pace(batch)
 
     def start(self, write: RecordWrite) -> None:
         """Submit a record's first attempt. HOT PATH."""

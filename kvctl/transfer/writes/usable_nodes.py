@@ -74,6 +74,13 @@ class UsableNodes:
         # At level `local`, the client fails over to any data center that has a quorum.
         return any(majorities) if self.level is ConsistencyLevel.LOCAL else all(majorities)
 
+    def are_all_usable(self) -> bool:
+        """Return whether every node is usable, and can reach all the others."""
+        names = self._config.names
+        return all(
+            name in self.status and len(self._reachable_from(name)) == len(names) for name in names
+        )
+
     def count_unreadable(self) -> int:
         """Return the most nodes that any possible coordinator of a write cannot read from."""
         return len(self._config.names) - min(

@@ -75,7 +75,9 @@ def values(*contents):
 
 
 def never_repeats():
-    return SimpleNamespace(repeat=lambda failures, write, should_stop: dict(failures))
+    return SimpleNamespace(
+        pace=lambda batch: None, repeat=lambda failures, write, should_stop: dict(failures)
+    )
 
 
 def test_each_outcome_is_counted_and_summarized(monkeypatch):
