@@ -32,6 +32,9 @@ _SECRET_BYTES: Final = 24
 _PORT_MAX: Final = 65535
 SettingsT = TypeVar("SettingsT", GatewaySettings, HttpGatewaySettings)
 
+POLL_ONLY_HEADER = "Kvctl-Poll-Only"
+"""Makes `/health` skip its probe of the nodes, for which `kvctl status` must not wait."""
+
 
 class GatewayKind(ABC, Generic[SettingsT]):
     """One of the protocols over which a cluster can be served."""
@@ -228,7 +231,10 @@ class _Http(GatewayKind[HttpGatewaySettings]):
     sidecar = "http-gateway"
     secret_name = "token"
     start_command = "up"
-    probe = b"GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+    probe = (
+        "GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
+        f"{POLL_ONLY_HEADER}: 1\r\n\r\n"
+    ).encode()
     settings_type = HttpGatewaySettings
 
     def is_installed(self) -> bool:

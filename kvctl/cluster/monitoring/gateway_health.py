@@ -18,13 +18,13 @@ from kvctl.engine.problems import Problem, ProblemKind
 from kvctl.errors import ClusterUnreachableError
 from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
 from kvctl.gateway.settings import HOST
-from kvctl.health.checks import CHECK_TIMEOUT_S, CLIENT_PROBE_TIMEOUT_S
+from kvctl.health.checks import CHECK_TIMEOUT_S
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.gateway_files import read_plan
 from kvctl_node.errors import UnavailableError
 
-PROBE_TIMEOUT_S: Final = 2 * CHECK_TIMEOUT_S + CLIENT_PROBE_TIMEOUT_S + 1
-"""Longer than `GET /health` takes to poll slow nodes, to probe them and to fetch the ring."""
+PROBE_TIMEOUT_S: Final = 2 * CHECK_TIMEOUT_S + 1
+"""Longer than `GET /health` takes to poll slow nodes, and then to fetch the ring from one."""
 _NODE_TIMEOUT_S: Final = 1.0
 _LINE_BYTES_MAX: Final = 1024
 

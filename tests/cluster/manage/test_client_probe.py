@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 from collections.abc import Iterator
 from urllib.request import urlopen
 
@@ -12,6 +13,7 @@ from kvctl.api import Cluster
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.demos.command_executor import run_on_engine
 from kvctl.engine.base import EngineOptions
+from kvctl.gateway.gateway_types import HTTP
 from kvctl.gateway.http_settings import HttpGatewaySettings
 
 pytestmark = pytest.mark.slow
@@ -67,6 +69,11 @@ def test_the_api_and_the_http_gateway_agree_with_the_check(cluster: Cluster) -> 
     assert verdicts() == (True, "ok")
     cluster.link("client<>n1", drop=True, hidden=True)
     assert verdicts() == (False, "degraded")
+    # Plain `status` sends this request, so it must not wait for a probe of the nodes.
+    with socket.create_connection(("127.0.0.1", cluster.http_gateway().port)) as connection:
+        connection.sendall(HTTP.probe)
+        with connection.makefile("rb") as response:
+            assert b'"ok"' in response.read()
 
 
 def counts(cluster: Cluster) -> list[object]:

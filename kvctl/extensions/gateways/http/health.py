@@ -79,13 +79,16 @@ class PollingClient(AsyncClient):
             return None  # A node that is still joining can be unknown to the client.
 
 
-async def check_health(client: PollingClient, config: ClusterConfig) -> HttpHealthDocument:
+async def check_health(
+    client: PollingClient, config: ClusterConfig, *, probe: bool = True
+) -> HttpHealthDocument:
     """Poll and assess the nodes. Raises `ClusterUnreachableError` if none responds."""
     status = await _poll(client, config)
     responding = [node.id for node in status.nodes if node.snapshot]
     assessment = assess_status(status, config)
     is_degraded = bool(
-        find_problems(assessment) or await client.probe(config, nodes_to_probe(assessment))
+        find_problems(assessment)
+        or (probe and await client.probe(config, nodes_to_probe(assessment)))
     )
     if not is_degraded and is_impaired(assessment):
         ring = await _fetch_ring(client, config, responding[0])

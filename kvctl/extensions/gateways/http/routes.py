@@ -37,6 +37,7 @@ from kvctl.extensions.gateways.http.responses import (
     not_modified_response,
     value_response,
 )
+from kvctl.gateway.gateway_types import POLL_ONLY_HEADER
 from kvctl.gateway.settings import Access
 from kvctl.schemas.http import KeyPageDocument
 from kvctl.text.durations import parse_ttl
@@ -272,7 +273,8 @@ class HttpApi:
 
     async def _health(self, request: web.BaseRequest) -> web.Response:
         inputs.parse_query(request, ())
-        return json_response(await check_health(self.client, self.config))
+        probe = POLL_ONLY_HEADER not in request.headers
+        return json_response(await check_health(self.client, self.config, probe=probe))
 
     async def _openapi(self, request: web.BaseRequest) -> web.Response:
         return json_response(describe_api(self.config, requires_token=bool(self.access.secret)))
