@@ -37,8 +37,11 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted
 
-WAIT_SHARE: Final = 0.5
-"""The wait, as a share of the time by which a commit outlasts the rest of its turn."""
+WAIT_SHARE_PER_S: Final = 25.0
+"""The wait, as a share of the time by which a commit outlasts the rest of its turn, for each second
+of that time. The share grows, because a wait pays only if it is short beside the commit that it may
+save: it is 0.1 ms for an excess of 2 ms, and reaches its maximum at 9 ms.
+"""
 WAIT_MAX_S: Final = 0.002
 """Enough for a round trip to a client or a peer, which does not depend on the disk."""
 WAITS_PER_GROUP: Final = 3
@@ -70,7 +73,7 @@ class GroupCommit:
         elif self._waits_left:
             self._waits_left -= 1
         excess_s = commit_s - handling_s if self._waits_left else 0.0
-        self.wait_s = min(WAIT_SHARE * excess_s, WAIT_MAX_S) if excess_s > 0 else 0.0
+        self.wait_s = min(WAIT_SHARE_PER_S * excess_s**2, WAIT_MAX_S) if excess_s > 0 else 0.0
 
 
 def count_write_frames(arrivals: Arrivals) -> int:

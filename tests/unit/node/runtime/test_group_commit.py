@@ -136,7 +136,12 @@ def test_waiting_ends_after_the_concurrent_writes(rig: TimedRig) -> None:
 
 @pytest.mark.parametrize(
     ("handling_s", "commit_s", "waits_s"),
-    [(0.0002, 0.001, [0.0004]), (0.0002, 0.02, [WAIT_MAX_S]), (0.002, 0.001, [])],
+    [
+        (0.001, 0.003, [0.0001]),
+        (0.001, 0.005, [0.0004]),
+        (0.0002, 0.02, [WAIT_MAX_S]),
+        (0.002, 0.001, []),
+    ],
 )
 def test_wait_depends_on_the_commits_share_of_a_turn(
     rig: TimedRig, handling_s: float, commit_s: float, waits_s: list[float]
