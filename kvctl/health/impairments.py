@@ -157,17 +157,24 @@ class Impairments:
         there = self.delay_ms("get", coordinator, replica)
         return there + self.delay_ms("get-reply", replica, coordinator) < self.replica_timeout_ms
 
-    def answers_put(self, *path: str, rounds: int = 1) -> bool:
+    def answers_put(self, *path: str, is_paxos: bool = False) -> bool:
         """Return whether a reachable replica responds to a write in time, if only to reject it.
 
-        `path` leads from the coordinator to the replica. Each node commits before it sends.
+        `path` leads from the coordinator to the replica. A plain write travels while its senders
+        sync. Paxos takes two rounds, and commits before it sends.
         """
         coordinator, replica = path[0], path[-1]
-        commits = sum(self._commit_ms[name] for name in set(path))
         if replica == coordinator:
-            return commits < CLIENT_TIMEOUT_MS
+            return self._commit_ms[coordinator] < CLIENT_TIMEOUT_MS
         network = self.delay_ms("put", *path) + self.delay_ms("put-ack", replica, coordinator)
-        return commits + rounds * network < self.replica_timeout_ms
+        if is_paxos:
+            commits = sum(self._commit_ms[name] for name in set(path))
+            return commits + 2 * network < self.replica_timeout_ms
+        response_ms = self._commit_ms[replica] + network
+        # A response that arrives during the coordinator's own sync is handled before the timeout.
+        return response_ms < self.replica_timeout_ms or (
+            response_ms <= self._disk_delays_ms[coordinator]
+        )
 
     def can_forward(self, sender: str, coordinator: str) -> bool:
         """Return whether a forwarded request and its response arrive in time."""
@@ -209,11 +216,15 @@ class Impairments:
         return delays
 
     @cached_property
-    def _commit_ms(self) -> Counter[str]:
+    def _disk_delays_ms(self) -> Counter[str]:
         delays = Counter[str]()
         for fault in self.faults:
             delays.update(dict.fromkeys(fault.nodes or (), fault.disk_delay_ms or 0))
-        return delays | Counter(dict.fromkeys(self.stalled, self.replica_timeout_ms))
+        return delays
+
+    @cached_property
+    def _commit_ms(self) -> Counter[str]:
+        return self._disk_delays_ms | Counter(dict.fromkeys(self.stalled, self.replica_timeout_ms))
 
     @cached_property
     def _erratic_links(self) -> frozenset[Link]:

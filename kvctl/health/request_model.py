@@ -281,9 +281,9 @@ class _Range:
 
     def _can_write(self, coordinator: str) -> bool:
         state, quorum, plan = self._state, self._quorum, self._plan(coordinator)
-        rounds = 2 if self._model.is_linearizable else 1
+        is_paxos = self._model.is_linearizable
         paths = (self._path(coordinator, name) for name in plan)
-        responded = {path[-1] for path in paths if state.answers_put(*path, rounds=rounds)}
+        responded = {path[-1] for path in paths if state.answers_put(*path, is_paxos=is_paxos)}
         stored = responded - state.read_only
         has_quorum = self._has_quorum(coordinator, stored, quorum.w)
         if self._model.is_last_write_wins or not has_quorum:

@@ -218,7 +218,8 @@ def test_isolated_dc_availability_depends_on_the_consistency_level(
         ({"loss": 1.0, "messages": "get"}, "no read quorum"),
         ({"loss": 1.0, "messages": "ping"}, "unavailable"),
         ({"loss": 1.0, "messages": "hint"}, "ok"),
-        ({"links": (), "nodes": NAMES, "disk_delay_ms": 3000}, "no write quorum"),
+        ({"links": (), "nodes": NAMES, "disk_delay_ms": 3000}, "degraded"),
+        ({"links": (), "nodes": NAMES, "disk_delay_ms": 5000}, "no write quorum"),
         ({"links": tuple((name, CLIENT) for name in NAMES), "reset": True}, "unavailable"),
     ],
 )

@@ -233,11 +233,12 @@ def test_a_round_trip_counts_only_if_both_ends_measure_it() -> None:
 
 
 @pytest.mark.parametrize(("commit_ms", "writable"), [(1999, 1.0), (2000, 0.5)])
-def test_a_disk_that_is_slower_than_the_timeout_counts_only_for_reads(
+def test_a_disk_that_is_slower_than_the_timeout_acknowledges_no_other_nodes_write(
     commit_ms: int, writable: float
 ) -> None:
     slow = {"commit_ms": commit_ms}
-    assert check(status_with(n1=slow, n2=slow)).shares == (1.0, writable)
+    assert check(status_with(n1=slow, n2=slow)).shares == (1.0, 1.0), "either can coordinate"
+    assert check(status_with(n1=slow, n2=slow, n3=slow)).shares == (1.0, writable)
 
 
 @pytest.mark.parametrize(

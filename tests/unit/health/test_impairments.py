@@ -32,3 +32,16 @@ def test_a_slow_disk_makes_its_node_late() -> None:
 def test_a_put_needs_one_round_trip_within_the_timeout(delay_ms: int, answers: bool) -> None:
     state = impaired_by(between(["n1"], ["n2"], delay_ms=delay_ms))
     assert state.answers_put("n1", "n2") == answers
+
+
+def test_only_paxos_waits_for_the_syncs_of_coordinator_and_replica_in_turn() -> None:
+    state = impaired_by(slow_disk("n1", 1200), slow_disk("n2", 1200), slow_disk("n3", 2000))
+    assert state.answers_put("n1", "n2")
+    assert not state.answers_put("n1", "n2", is_paxos=True)
+    assert not state.answers_put("n1", "n3")
+
+
+@pytest.mark.parametrize(("coordinator_ms", "answers"), [(2499, False), (2500, True)])
+def test_a_response_during_the_coordinators_sync_counts(coordinator_ms: int, answers: bool) -> None:
+    state = impaired_by(slow_disk("n1", coordinator_ms), slow_disk("n2", 2500))
+    assert state.answers_put("n1", "n2") == answers
