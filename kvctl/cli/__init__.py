@@ -13,7 +13,8 @@
 4. `kvctl.terminal` prints the result as a table, plain rows or JSON. The result object produces its
    own JSON (`kvctl.client.results`), whose types are defined in `kvctl.schemas`.
 5. `error_handler` turns any exception into a message, a hint and an exit code. If the cluster was
-   unreachable, `diagnosis` first checks whether it is running.
+   unreachable, `diagnosis` first checks whether it is running. If a request fails, `slow_disks`
+   names any disk that has just stalled its node.
 
 Startup time matters when `get` runs in a shell loop, so a command's module is imported only when
 the command runs. This is the standard way to defer imports: keep imports at the top of the file,

@@ -13,7 +13,7 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.text.escaping import shell_join
-from kvctl_node.errors import ConfigError, InvalidRequestError, UnavailableError
+from kvctl_node.errors import ConfigError, IndeterminateError, InvalidRequestError, UnavailableError
 
 
 def run_command(
@@ -68,14 +68,17 @@ def _run(
             if command.needs is not None and command.unless not in given:
                 _require_support(command, invocation, given)
             return command.function(invocation, **values)
-    except (ClusterUnreachableError, UnavailableError) as error:
+    except (ClusterUnreachableError, UnavailableError, IndeterminateError) as error:
         if (used := invocation.used_engine) is None:
             raise
         diagnosed = error
         if isinstance(error, ClusterUnreachableError):
             diagnosed = diagnose_unreachable(used, error)
         if engine is None:  # A batch must not poll the nodes for every line that fails.
+            from kvctl.cli.slow_disks import name_slow_disks  # noqa: PLC0415 - keeps `kvctl get` fast
+
             name_the_cause(used, diagnosed)
+            name_slow_disks(used, error)
         if diagnosed is error:
             raise
         raise diagnosed from error
