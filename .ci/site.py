@@ -174,7 +174,7 @@ def main() -> int:
     if any(site.glob("*")) and not (site / "manual/lab.html").exists():  # mkdocs would erase it.
         parser.error(f"{site} is neither empty nor an earlier build")
     if not shutil.which("npm"):
-        parser.error("npm was not found; install Node.js 18 or later")
+        parser.error("npm was not found; install Node.js 26 or later")
     if not find_spec("mkdocs"):
         parser.error("mkdocs was not found; run `pip install -c requirements.lock '.[site]'`")
     with tempfile.TemporaryDirectory() as scratch:

@@ -1,11 +1,11 @@
 # docker build -f .github/Dockerfile -t kvctl .
 # docker run --rm --init -it kvctl                    open a shell with a five-node cluster
 # docker run --rm --init kvctl kvctl demo partition   start the cluster and run one command
-FROM python:3.13-slim AS build
+FROM python:3.15-slim AS build
 COPY . /source
 RUN pip wheel --no-cache-dir -c /source/requirements.lock -w /wheels /source
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
     pip install --no-cache-dir --no-index --find-links /wheels kvctl \
     && useradd --create-home kvctl

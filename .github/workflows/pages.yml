@@ -16,7 +16,10 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: pip install -c requirements.lock '.[dev,site]' && .ci/site.py build/site
       - run: python -m pytest --long tests/dashboard/end_to_end/test_browser_lab.py
         env:

@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: pip install build pipx && python -m build
       - name: Check the tag against the version, and test the wheel
         run: test "$(pipx run --spec dist/*.whl kvctl --version)" = "kvctl ${GITHUB_REF_NAME#v}"

@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: pip install -c requirements.lock -e '.[dev,web]'
       - name: Run fresh seeds, which cover every mode
         # Each run starts at its own multiple of 10,000. Re-running a job repeats its seeds.
@@ -53,7 +53,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: pip install -c requirements.lock -e '.[dev,web]'
       - name: Try new Hypothesis examples
         run: >-

@@ -19,8 +19,12 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: |
-            3.15
             3.11
+            3.15
+            3.14
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: .ci/run ${{ inputs.full && '--full' || '' }}
   versions:
     strategy:
@@ -82,7 +86,10 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: pip install -c requirements.lock '.[site]' && .ci/site.py site
       - uses: actions/upload-artifact@v7
         with:

@@ -25,7 +25,7 @@ runs:
       if: steps.own.outputs.python == ''
       uses: actions/setup-python@v6
       with:
-        python-version: "3.13"
+        python-version: "3.15"
         update-environment: false
     - name: Install kvctl
       shell: bash

@@ -14,8 +14,8 @@ import pytest
 from msgspec.structs import replace
 
 import kvctl
-from kvctl.errors import ExitCode, NewerFormatError
-from kvctl.extensions.cassandra.local import background_tasks, repair
+from kvctl.errors import ExitCode, NewerFormatError, NodeStartError
+from kvctl.extensions.cassandra.local import background_tasks, repair, requirements
 from kvctl.extensions.cassandra.local.cluster_directory import (
     CassandraDirectory,
     JoinMode,
@@ -117,6 +117,22 @@ def test_only_majority_quorums_can_be_the_default(
     assert "each command" in run(*UP, "-r", "all", "-o", "json").error["hint"]
     assert not directory.exists()
     assert "boom" in run(*UP, "-r", "quorum", "-w", "QUORUM").stderr
+
+
+def test_a_suitable_java_is_found_beside_a_newer_default(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    install_java(tmp_path / "default", CRASH, "25.0.3")
+    install_java(tmp_path / "jvm", CRASH, "17.0.1")
+    monkeypatch.setattr(requirements, "JVM_DIRECTORY", tmp_path / "jvm")
+    monkeypatch.setenv("PATH", str(tmp_path / "default/jdk/bin"))
+    monkeypatch.delenv("JAVA_HOME", raising=False)
+    assert requirements.find_java() == str(tmp_path / "jvm/jdk/bin/java")
+    with pytest.raises(NodeStartError, match="is Java 25"):
+        requirements.find_java("4.1")
+    monkeypatch.setenv("JAVA_HOME", str(tmp_path / "default/jdk"))
+    with pytest.raises(NodeStartError, match="is Java 25"):
+        requirements.find_java()
 
 
 @pytest.mark.ci

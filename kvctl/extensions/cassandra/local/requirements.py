@@ -21,6 +21,8 @@ from kvctl_node.errors import InvalidRequestError
 
 JAVA_VERSIONS = {"4.1": (11,), "5.0": (11, 17)}
 """The Java releases that kvctl runs each series of Cassandra on."""
+JVM_DIRECTORY = Path("/usr/lib/jvm")
+"""Where Linux distributions install each Java release."""
 _OFF_HEAP_MB = 330
 """The memory that a node uses in addition to its heap."""
 
@@ -37,7 +39,8 @@ def check_driver() -> None:
 def find_java(series: str = DEFAULT_VERSION, fallback: str = "") -> str:
     """Return the path of a `java` that runs a series of Cassandra. Raises `NodeStartError`.
 
-    It comes from `JAVA_HOME` or `PATH`, or is `fallback` if that one is missing or unsuitable.
+    It comes from `JAVA_HOME` or `PATH`. If that one is missing or unsuitable, it is `fallback`, or
+    else, without `JAVA_HOME`, one that the system has installed beside its default.
     """
     home = os.environ.get("JAVA_HOME")
     java = shutil.which(Path(home).absolute() / "bin" / "java" if home else "java")
@@ -46,8 +49,10 @@ def find_java(series: str = DEFAULT_VERSION, fallback: str = "") -> str:
     problem = _java_problem(str(java), series) if java else missing
     if problem is None:
         return str(java)
-    if fallback and _java_problem(fallback, series) is None:
-        return fallback
+    installed = [] if home else sorted(map(str, JVM_DIRECTORY.glob("*/bin/java")))
+    for other in filter(None, (fallback, *installed)):
+        if _java_problem(other, series) is None:
+            return other
     hint = f"install Java {JAVA_VERSIONS[series][-1]}, and set JAVA_HOME to its directory"
     raise NodeStartError(problem, hint=hint)
 
