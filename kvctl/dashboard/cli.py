@@ -38,6 +38,7 @@ from kvctl.engine.registry import open_engine
 from kvctl.errors import ExitCode
 from kvctl.paths import cluster_directory, home_directory
 from kvctl.paths.selection import is_temporary_home
+from kvctl.schemas.cluster import DashboardDocument
 from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
 from kvctl.text.command_hints import command_line
 from kvctl.text.plural import pluralize
@@ -147,7 +148,7 @@ def _serve(run: Invocation, options: DashboardOptions, command: str, cluster: st
             raise
 
     def announce(url: str) -> None:
-        run.out.item({"url": url}, url)
+        run.out.item(DashboardDocument(url), url)
         run.out.note(f"serving {title} (press Ctrl+C to stop)")
         if not (options.writable or options.read_only or options.replay):
             run.out.note("the dashboard is read-only; add --writable to allow changes")
