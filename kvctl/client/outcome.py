@@ -15,13 +15,13 @@ from __future__ import annotations
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
 from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
-    RESOLVE_PLACEHOLDER,
     ConditionFailedError,
     FailureKind,
+    Hint,
     IndeterminateError,
     StoreError,
     UnavailableError,
@@ -51,9 +51,17 @@ def is_retryable(failed: Failed) -> bool:
     return failed.kind in (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
 
 
-def failure_error(failed: Failed, hint: str) -> StoreError:
+def failure_message(failed: Failed, *, writes: bool) -> str:
+    """Return a node's reason for a failure, and the outcome of a write that was unavailable."""
+    if writes and failed.kind in (FailureKind.UNAVAILABLE, FailureKind.NOT_OWNER):
+        return f"{failed.message}; nothing was stored"
+    return failed.message
+
+
+def failure_error(failed: Failed, hint: Hint, *, writes: bool) -> StoreError:
     """Return the exception for a node's failure reply."""
-    error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(failed.message, hint=hint)
+    message = failure_message(failed, writes=writes)
+    error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(message, hint=hint)
     error._cause = failed.cause
     if isinstance(error, ConditionFailedError):
         current = GetResult(b"", failed.current, cluster_id="", is_linearizable=True)
@@ -68,20 +76,19 @@ def has_cause(error: StoreError, cause: FailureCause) -> bool:
 
 def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     """Return the error for a request whose last attempt was rejected with `failed`."""
-    hint = failed.hint
-    if RESOLVE_PLACEHOLDER in hint:
-        hint = hint.replace(RESOLVE_PLACEHOLDER, kvctl_command("resolve", pending.key.decode()))
+    hint: Hint = failed.hint
+    if failed.cause == FailureCause.TOO_MANY_SIBLINGS and b"\0" not in pending.key:
+        resolve = command_arguments("resolve", [pending.key.decode()])
+        hint = Remedy("run {} to review and resolve the siblings, then retry", resolve)
     if failed.kind == FailureKind.INDETERMINATE and (pending.is_update or not hint):
         hint = _indeterminate_hint(pending)
     if failed.sufficient_w:
         hint = f"{hint}; {fast_write_advice(failed.sufficient_w)}"
-    error = failure_error(failed, hint)
+    error = failure_error(failed, hint, writes=pending.writes)
     if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
-        # "Nothing was stored" is true only of the retry, and not of the earlier attempt.
-        reason = failed.message.removesuffix("; nothing was stored")
         return IndeterminateError(
             "an earlier attempt got no response and may have been applied; "
-            f"the retry failed: {reason}",
+            f"the retry failed: {failed.message}",
             hint=_indeterminate_hint(pending),
         )
     return error

@@ -29,8 +29,6 @@ UNREACHABLE_HINT = (
     "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
 )
 """The hint for a missed quorum, which the CLI replaces with what `kvctl status` would find."""
-RESOLVE_PLACEHOLDER = "kvctl resolve KEY"
-"""The command in a node's hint that the client completes, because a node cannot quote the key."""
 
 
 class FailureKind(IntEnum):

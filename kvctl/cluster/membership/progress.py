@@ -201,13 +201,4 @@ def _blocking_reasons(
         yield "waiting for a majority of the nodes to agree on a topology change"
     for other in responses.values():
         if other.epoch == newest.epoch:
-            yield from (why for why in other.waits if _blamed_member(why, newest) == name)
-
-
-def _blamed_member(reason: str, newest: ChangesAnswer) -> str:
-    """Return the first member that is mentioned in `reason`.
-
-    If `reason` mentions no member, return the member whose name sorts first.
-    """
-    words = reason.replace(",", " ").split()
-    return next((word for word in words if word in newest.members), min(newest.members))
+            yield from (blocker.reason for blocker in other.blockers if blocker.node == name)

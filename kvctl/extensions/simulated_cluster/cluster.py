@@ -47,6 +47,7 @@ from kvctl_node.protocol.client_messages import (
     ClientSetQuorum,
     Description,
     Failed,
+    PutDone,
     PutKind,
     ScanDone,
 )
@@ -59,7 +60,7 @@ ReplyT = TypeVar("ReplyT")
 def expect_reply(reply: ClientReply, kind: type[ReplyT]) -> ReplyT:
     """Return `reply` narrowed to `kind`, or raise the matching `StoreError` if it is a failure."""
     if isinstance(reply, Failed):
-        raise failure_error(reply, reply.hint)
+        raise failure_error(reply, reply.hint, writes=kind is PutDone)
     assert isinstance(reply, kind)
     return reply
 

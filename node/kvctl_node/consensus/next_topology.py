@@ -40,6 +40,7 @@ import msgspec
 
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.node_order import sort_names
+from kvctl_node.protocol.admin_messages import Blocker
 from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.ring.node_spec import MemberRole
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
@@ -71,8 +72,7 @@ class NextStep(msgspec.Struct, frozen=True):
     """The next topology to propose, or the reasons why there is none yet."""
 
     proposal: ClusterMap | None
-    waits: tuple[str, ...] = ()
-    """Human-readable descriptions of the members that are blocking progress."""
+    blockers: tuple[Blocker, ...] = ()
     gives_up: str = ""
     """The human-readable reason why the proposal cancels the change, or "" if it does not."""
 
@@ -89,7 +89,8 @@ def choose_next_topology(
         report.status.uuid for report in reports.values() if report.silent_s < STRAGGLER_TIMEOUT_S
     }
     if step.proposal is not None and not is_quorum(step.proposal, responsive):
-        return NextStep(None, ("too few voters of the next topology are responding",))
+        reason = "too few voters of the next topology are responding"
+        return NextStep(None, (Blocker(min(current.by_name), reason),))
     return step
 
 
@@ -118,8 +119,8 @@ def _next_step(
     if current.phase == Phase.PENDING:
         return _next_step_when_pending(current, reports, linearizable)
     if current.phase == Phase.SWITCHED:
-        waits = tuple(dict.fromkeys(_finish_blockers(current, reports)))
-        return NextStep(None, waits) if waits else NextStep(finish_change(current))
+        blockers = tuple(dict.fromkeys(_finish_blockers(current, reports)))
+        return NextStep(None, blockers) if blockers else NextStep(finish_change(current))
     if current.goal is not None:
         return NextStep(begin_change(current, current.goal))
     return NextStep(None)
@@ -132,7 +133,7 @@ def _next_step_when_pending(
     if not blockers:
         return NextStep(switch_reads(current))
     blockers += tuple(
-        f"{name} is not responding, and its data must be streamed before it leaves"
+        Blocker(name, f"{name} is not responding, and its data must be streamed before it leaves")
         for name, member in current.by_name.items()
         if member.role == MemberRole.LEAVING
         and not member.lost
@@ -173,7 +174,7 @@ def _cancel_reason(current: ClusterMap, reports: Mapping[str, MemberReport]) -> 
 
 def _switch_blockers(
     current: ClusterMap, reports: Mapping[str, MemberReport], linearizable: bool
-) -> Iterator[str]:
+) -> Iterator[Blocker]:
     """Yield the reasons why reads cannot switch to the new replica sets yet."""
     caught_up = {
         name
@@ -182,16 +183,17 @@ def _switch_blockers(
     }
     for name in sorted(current.incoming_nodes):
         if name not in caught_up:
-            yield f"{name} has not finished streaming its new ranges"
+            yield Blocker(name, f"{name} has not finished streaming its new ranges")
     for old, new, changes in current.moves:
         needed = max(new.w, majority(new.n)) if linearizable and new.n < old.n else new.w
         for change in changes:
             row = new.rows[change.partition]
             if needs_full_catch_up(old, new, change) and len(caught_up.intersection(row)) < needed:
-                yield f"too few of {', '.join(row)} have caught up with the outgoing replicas"
+                reason = f"too few of {', '.join(row)} have caught up with the outgoing replicas"
+                yield Blocker(row[0], reason)
 
 
-def _finish_blockers(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
+def _finish_blockers(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[Blocker]:
     """Yield the reasons why the old replica sets cannot be retired yet."""
     switched = {name for name, report in reports.items() if _is_on_topology(current, name, report)}
     lost = current.lost
@@ -199,12 +201,12 @@ def _finish_blockers(current: ClusterMap, reports: Mapping[str, MemberReport]) -
     for name, member in current.by_name.items():
         is_drained = name in lost or (name in switched and reports[name].status.drained)
         if member.role == MemberRole.LEAVING and not is_drained:
-            yield f"{name} still has data to hand off"
+            yield Blocker(name, f"{name} still has data to hand off")
 
 
 def _fence_blockers(
     current: ClusterMap, reports: Mapping[str, MemberReport], switched: Collection[str]
-) -> Iterator[str]:
+) -> Iterator[Blocker]:
     """Yield a reason for each old replica that may still serve reads and must be waited for."""
     required: set[str] = set()
     stragglers: set[str] = set()
@@ -218,9 +220,9 @@ def _fence_blockers(
             )
     for name in sort_names(required | stragglers):
         if name in required:
-            yield f"{name} still serves reads using the previous topology"
+            yield Blocker(name, f"{name} still serves reads using the previous topology")
         else:
-            yield f"{name} has not switched to the new topology yet"
+            yield Blocker(name, f"{name} has not switched to the new topology yet")
 
 
 def _is_on_topology(current: ClusterMap, name: str, report: MemberReport) -> bool:

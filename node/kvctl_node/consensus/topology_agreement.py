@@ -32,6 +32,7 @@ from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ports import Instant, StorageEngine
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.admin_messages import Blocker
 from kvctl_node.protocol.consensus_messages import (
     Ballot,
     MapAccept,
@@ -104,7 +105,7 @@ class ConsensusCoordinator:
         """The hash of the last requested or proposed topology, with any cancellation reason."""
         self.learned_s = 0.0
         """The monotonic time at which the newest topology was learned."""
-        self.blockers: tuple[str, ...] = ()
+        self.blockers: tuple[Blocker, ...] = ()
         """The reasons why this node, as the driver, cannot propose the next topology yet."""
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
@@ -237,7 +238,7 @@ class ConsensusCoordinator:
         self._reports.forget_silent(newest.lost, now.monotonic_s)
         reports = self._reports.for_members(newest, now.monotonic_s)
         step = choose_next_topology(newest, reports, linearizable=self._linearizable)
-        self.blockers = step.waits
+        self.blockers = step.blockers
         if step.proposal is not None:
             self._cancellation = step.proposal.hash, step.gives_up
             self._propose(step.proposal, now)

@@ -315,5 +315,5 @@ class RequestCoordinator(ABC):
         self.respond(failed)
 
     def fail_with(self, error: StoreError, kind: FailureKind) -> None:
-        """Finish the request with a failure that carries the message and hint of `error`."""
-        self.fail(kind, error.message, error.hint)
+        """Finish the request with a failure that carries the message, hint and cause of `error`."""
+        self.fail(kind, error.message, error.hint, cause=error._cause)

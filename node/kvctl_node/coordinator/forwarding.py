@@ -69,7 +69,7 @@ class ForwardedRequest(RequestCoordinator):
         here, request = self.here, self._request
         targets = self._first_primary() if self._is_linearizable else self._candidates(now)
         if not targets:
-            message = f"{here.name} cannot reach any replica of the key; nothing was stored"
+            message = f"{here.name} cannot reach any replica of the key"
             self.fail(
                 FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=FailureCause.NO_QUORUM
             )

@@ -82,10 +82,7 @@ def redirect_to_primaries(
     quorums = primary_quorums(here, request, plan)
     if not count_shortfall(quorums, plan.by_node):
         return None
-    message = (
-        f"{here.name} reaches too few primary replicas: {describe_reachable(plan.read_plan)}; "
-        "nothing was stored"
-    )
+    message = f"{here.name} reaches too few primary replicas: {describe_reachable(plan.read_plan)}"
     return Failed(
         request.id, FailureKind.UNAVAILABLE, message, redirect=True, primary_quorums=quorums
     )

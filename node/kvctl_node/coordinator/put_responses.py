@@ -143,7 +143,7 @@ def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
             request_id,
             FailureKind.UNAVAILABLE,
             f"write quorum not met: {describe_reachable(read_plan)}, "
-            f"{describe_required(read_plan, 'W', w)}; nothing was stored",
+            f"{describe_required(read_plan, 'W', w)}",
             UNREACHABLE_HINT,
             cause=FailureCause.NO_QUORUM,
         )
@@ -154,7 +154,7 @@ def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
         FailureKind.UNAVAILABLE,
         "write quorum not met: the key's range is moving, so the write needs a quorum of both the "
         f"old and the new replicas, and one set has only {len(short.nodes)} of {short.needed} "
-        f"required replicas reachable{location}; nothing was stored",
+        f"required replicas reachable{location}",
         "run `kvctl node changes` to see the membership change in progress",
         cause=FailureCause.NO_QUORUM,
     )
@@ -165,8 +165,7 @@ def no_primary_for_delete(request_id: int, plan: ReplicaPlan) -> Failed:
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
-        "cannot delete the key without a primary replica: "
-        f"{describe_reachable(plan.read_plan)}; nothing was stored",
+        f"cannot delete the key without a primary replica: {describe_reachable(plan.read_plan)}",
         UNREACHABLE_HINT,
         cause=FailureCause.NO_QUORUM,
     )
@@ -197,7 +196,7 @@ def prior_read_failed(
     else:
         purpose = "before overwriting it"
     shortfall = describe_shortfall(reads, plan.read_plan, READS, timed_out=timed_out)
-    message = f"cannot read the key {purpose}: {shortfall}; nothing was stored"
+    message = f"cannot read the key {purpose}: {shortfall}"
     cause = shortfall_cause(timed_out=timed_out)
     return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=cause)
 
@@ -228,7 +227,7 @@ def expired_after_read(request_id: int) -> Failed:
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
-        "the deadline passed while the key was read before the write; nothing was stored",
+        "the deadline passed while the key was read before the write",
         "retry the request",
         cause=FailureCause.DEADLINE_EXCEEDED,
     )

@@ -407,6 +407,14 @@ class LiftedAnswer(msgspec.Struct, frozen=True):
     lifted: tuple[LinkFault, ...] = ()
 
 
+class Blocker(msgspec.Struct, frozen=True):
+    """A reason why a membership change is delayed."""
+
+    node: str
+    """The member to list the reason under, which is the first one if it concerns several."""
+    reason: str
+
+
 class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """A node's view of the topology, and its progress on the current membership change."""
 
@@ -422,7 +430,7 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The role of each member: `voter`, `joining` or `leaving`."""
     lost: tuple[str, ...] = ()
     """The members that are marked as permanently lost."""
-    waits: tuple[str, ...] = ()
+    blockers: tuple[Blocker, ...] = ()
     """The reasons why the next topology has not been proposed yet.
 
     The list is based on the progress reports that this node has collected, so it is complete only

@@ -451,6 +451,8 @@ class FailureCause(IntEnum):
     """A decommission needs a node that is not running. A force-removal does not."""
     TOO_MANY_REQUESTS = 12
     """The node is already coordinating `limits.requests_in_flight_max` requests."""
+    TOO_MANY_SIBLINGS = 13
+    """The key's siblings would exceed `limits.siblings_max` or `limits.record_bytes_max`."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

@@ -269,7 +269,7 @@ def test_an_action_that_cannot_write_a_file_is_reported() -> None:
 def test_a_refused_decommission_suggests_a_start_only_if_the_node_is_stopped(cause: int) -> None:
     cluster = FakeCluster()
     failed = Failed(id=1, kind=FailureKind.UNAVAILABLE, message="cannot plan", cause=cause)
-    cluster.error = failure_error(failed, "the node's hint")
+    cluster.error = failure_error(failed, "the node's hint", writes=False)
     with pytest.raises(UnavailableError) as refused:
         decommission("n4").perform(cluster)
     assert ("`:start n4`" if cause else "the node's hint") in refused.value.hint

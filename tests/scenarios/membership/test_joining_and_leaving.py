@@ -94,7 +94,7 @@ def test_decommission_keeps_the_intact_records_of_a_corrupt_range(n: int) -> Non
         corrupt_keys(cluster, "n3", corrupt)
         cluster.change_members("n1", remove=("n3",))
         assert not cluster.run_until(lambda: progress(cluster, "n3").may_stop, 20)
-        assert "corrupt" in " ".join(progress(cluster, "n3").waits)
+        assert any("corrupt" in blocker.reason for blocker in progress(cluster, "n3").blockers)
     write_to_one_replica(cluster, "n3", corrupt, b"v")
     assert cluster.run_until(lambda: progress(cluster, "n3").may_stop, 60)
     cluster.kill("n3")
@@ -132,7 +132,13 @@ def test_leaving_node_names_the_new_replica_that_it_cannot_reach() -> None:
     cluster.run_for(1)
     cluster.cut.update({("n2", "n4"), ("n4", "n2")})
     cluster.change_members("n1", remove=("n4",))
-    assert cluster.run_until(lambda: "reach n2" in " ".join(progress(cluster, "n4").waits), 20)
+    assert cluster.run_until(
+        lambda: any(
+            blocker.node == "n4" and "reach n2" in blocker.reason
+            for blocker in progress(cluster, "n4").blockers
+        ),
+        20,
+    )
     cluster.heal()
     assert cluster.run_until(lambda: progress(cluster, "n4").may_stop, 60)
 
@@ -141,7 +147,9 @@ def test_decommission_waits_for_a_failed_leaving_node_until_it_is_declared_lost(
     cluster = SimulatedCluster(4, partitions=16, timing=TIMING)
     plan = cluster.change_members("n1", remove=("n4",))
     cluster.kill("n4")
-    assert cluster.run_until(lambda: "n4" in " ".join(progress(cluster, "n1").waits), 20)
+    assert cluster.run_until(
+        lambda: any(blocker.node == "n4" for blocker in progress(cluster, "n1").blockers), 20
+    )
     assert newest_topology(cluster, "n1").phase == Phase.PENDING
     cluster.command("n1", LOST, names=("n4",))
     assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)

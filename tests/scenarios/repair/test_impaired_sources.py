@@ -71,7 +71,7 @@ def test_join_waits_for_an_unreadable_source_and_names_it():
     cluster.run_for(8)
     changes = cluster.command("n1", CHANGES)
     assert changes.phase == "pending"
-    assert any("n1" in reason and "corrupt" in reason for reason in changes.waits)
+    assert any(blocker.node == "n1" and "corrupt" in blocker.reason for blocker in changes.blockers)
     recover_reads(cluster.hosts["n1"].storage)
     assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch))
     assert all(values(cluster.get("n2", key)) == ["v"] for key in keys)
@@ -104,7 +104,11 @@ def test_change_that_waits_for_a_full_receiver_names_it():
     cluster.hosts["n2"].storage.full = True
     cluster.change_members("n1", remove=["n4"])
     cluster.run_for(3)
-    waits = [reason for name in cluster.hosts for reason in cluster.command(name, CHANGES).waits]
+    waits = [
+        blocker.reason
+        for name in cluster.hosts
+        for blocker in cluster.command(name, CHANGES).blockers
+    ]
     assert [reason.split()[0] for reason in waits if "full" in reason] == ["n2"]
 
 

@@ -16,11 +16,12 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.coordinator import batch, put_batch
-from kvctl_node.errors import RESOLVE_PLACEHOLDER, FailureKind
+from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Record
 from kvctl_node.protocol.client_messages import (
     ClientReply,
     Failed,
+    FailureCause,
     PutDone,
     PutKind,
     PutsDone,
@@ -245,7 +246,7 @@ def test_rejected_put_does_not_affect_rest_of_batch() -> None:
         send_batch(cluster, *puts(cluster, KEYS[0], value=value, kind=PutKind.BLIND))
     done = send_batch(cluster, *puts(cluster, *KEYS, value="x", kind=PutKind.BLIND))
     assert [type(reply) for reply in done] == [Failed] + [PutDone] * 7
-    assert RESOLVE_PLACEHOLDER in done[0].hint
+    assert done[0].cause == FailureCause.TOO_MANY_SIBLINGS
 
 
 def test_message_with_invalid_idempotency_log_is_dropped(cluster: SimulatedCluster) -> None:

@@ -25,6 +25,7 @@ from kvctl_node.protocol.client_messages import (
     ClientReply,
     ClientRequest,
     Failed,
+    FailureCause,
     PutDone,
 )
 from kvctl_node.protocol.codec import encode_frame
@@ -127,13 +128,20 @@ def test_other_rejections_are_not_retried(
     assert len(cluster.received(ClientPut)) == 1
 
 
-def test_key_in_an_error_hint_is_shell_quoted(
-    cluster: ScriptedCluster,
-) -> None:
-    cluster.reject(FailureKind.OVERLOADED, hint="kvctl resolve KEY shows them.")
+def test_only_a_rejected_write_reports_that_nothing_was_stored(cluster: ScriptedCluster) -> None:
+    cluster.reject(FailureKind.UNAVAILABLE, "no quorum")
+    with pytest.raises(UnavailableError, match=r"^no quorum; nothing was stored$"):
+        cluster.client().put("k", b"v")
+    with pytest.raises(UnavailableError, match=r"^no quorum$"):
+        cluster.client().get("k")
+
+
+def test_key_in_an_error_hint_is_shell_quoted(cluster: ScriptedCluster) -> None:
+    cause = FailureCause.TOO_MANY_SIBLINGS
+    cluster.script(lambda _, put: Failed(put.id, FailureKind.OVERLOADED, "full", cause=cause))
     with pytest.raises(OverloadedError) as raised:
         cluster.client().put("it's", b"v")
-    assert raised.value.hint == "kvctl resolve 'it'\"'\"'s' shows them."
+    assert "`kvctl resolve 'it'\"'\"'s'`" in raised.value.hint
 
 
 # ---------------------------------------------------------------- explicit coordinator

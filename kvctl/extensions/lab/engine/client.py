@@ -28,7 +28,6 @@ from kvctl.client.operations import (
     WriteOptions,
     requested_expiry,
 )
-from kvctl.client.outcome import failure_error
 from kvctl.client.results import IncrementResult, SetResult
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.node_selectors import nodes_by_dc
@@ -38,7 +37,7 @@ from kvctl.extensions.simulated_cluster.cluster import expect_reply
 from kvctl_node.causality.context_token import token_to_text
 from kvctl_node.config.data_centers import Quorum, quorum_size, unknown_dc_error
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
-from kvctl_node.protocol.client_messages import ClientReply, Failed, GetDone, PutDone
+from kvctl_node.protocol.client_messages import ClientReply, GetDone, PutDone
 
 REPLY_TIMEOUT_S = 10.0
 """An upper bound on the simulated duration of any request."""
@@ -105,8 +104,6 @@ class LabClient(KeyValueClient):
             result = SetResult
             words = ["set", action, _text(key), *map(_text, unique_elements(argument))]
         reply = self._request(words, options.get("via"), flags | self._write_flags(key, options))
-        if isinstance(reply, Failed):
-            raise failure_error(reply, reply.hint)
         return result(key, expect_reply(reply, PutDone), cluster_id=self._cluster_id)
 
     def _get(self, key: bytes, options: AnyOptions) -> GetResult:

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kvctl.analysis.keys.stored_records import format_subtotals, join_elements
+from kvctl.client.outcome import failure_message
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.crdt import elements_of, total_of
@@ -152,7 +153,8 @@ def format_reply(reply: ClientReply, request: ClientPut | ClientGet | None = Non
             return f"{format_versions(reply.content)} ({revision}{source})"
         case Failed():
             current = f"; current value: {format_versions(reply.current)}" if reply.current else ""
-            return f"error ({escape_unprintable(reply.message).rstrip('.')}{current})"
+            message = failure_message(reply, writes=isinstance(request, ClientPut))
+            return f"error ({escape_unprintable(message).rstrip('.')}{current})"
     return "OK"
 
 

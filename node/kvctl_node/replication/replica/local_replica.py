@@ -42,11 +42,16 @@ from kvctl_node.causality.idempotency import (
 from kvctl_node.causality.pruning import prune_context, unused_entries
 from kvctl_node.causality.register import decode_proposal
 from kvctl_node.config import LimitsConfig, TimingConfig
-from kvctl_node.errors import RESOLVE_PLACEHOLDER, CorruptRecordError, OverloadedError
+from kvctl_node.errors import CorruptRecordError, OverloadedError
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ports import Record, RecordReader, StorageEngine
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, UpdateOperation
+from kvctl_node.protocol.client_messages import (
+    ClientPut,
+    ClientUpdate,
+    FailureCause,
+    UpdateOperation,
+)
 from kvctl_node.protocol.events import ClockTruncated, CopyLost, RequestsForgotten
 from kvctl_node.protocol.peer_messages import ObjectPut
 from kvctl_node.replication.replica.authority import ReplicaAuthority
@@ -355,16 +360,16 @@ class Replica:
         siblings = sum(sibling.type is ValueType.VALUE for sibling in stored.siblings)
         if siblings <= limits.siblings_max and size_bytes <= limits.record_bytes_max:
             return
-        hint = f"run `{RESOLVE_PLACEHOLDER}` to review and resolve the siblings, then retry"
         if siblings > limits.siblings_max:
-            raise OverloadedError(
-                f"too many siblings: the key already has {siblings - 1}", hint=hint
+            message = f"too many siblings: the key already has {siblings - 1}"
+        else:
+            message = (
+                f"the key's {siblings} siblings would total {size_bytes} bytes (the limit is "
+                f"{limits.record_bytes_max})"
             )
-        raise OverloadedError(
-            f"the key's {siblings} siblings would total {size_bytes} bytes (the limit is "
-            f"{limits.record_bytes_max})",
-            hint=hint,
-        )
+        error = OverloadedError(message, hint="resolve the siblings, then retry")
+        error._cause = FailureCause.TOO_MANY_SIBLINGS
+        raise error
 
     def store_minted(
         self,

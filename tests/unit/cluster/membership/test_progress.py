@@ -8,7 +8,7 @@ import pytest
 
 from kvctl.cluster.membership.progress import changes_document
 from kvctl.schemas.cluster import BlockedBy, MovingDocument
-from kvctl_node.protocol.admin_messages import ChangesAnswer
+from kvctl_node.protocol.admin_messages import Blocker, ChangesAnswer
 from kvctl_node.protocol.status import StreamingStatus
 
 NAMES = ("n1", "n2", "n3")
@@ -83,7 +83,7 @@ def test_keys_left_are_estimated_from_the_number_of_pending_ranges() -> None:
     old = {"pending": True, "phase": "pending", "owned": 100, "keys": 1000, "bytes": 50_000}
     responses = {name: changes_response(name, **old) for name in ("n1", "n2")}
     why = "n3 does not hold all that it gains"
-    responses["n1"] = changes_response("n1", **old, waits=(why,))
+    responses["n1"] = changes_response("n1", **old, blockers=(Blocker("n3", why),))
     responses["n3"] = changes_response(
         "n3", pending=True, phase="pending", gained=40, gaining=40, arrived=100, since_ms=3000
     )
@@ -101,15 +101,15 @@ def test_a_change_between_two_steps_is_not_at_rest() -> None:
 
 
 def test_only_a_current_node_blames_a_member_and_each_reason_is_listed_once() -> None:
-    waits = ("waiting for n3, n2", "waiting for a report")
+    blockers = (Blocker("n3", "n2 waits for it"), Blocker("n1", "no report"))
     responses = {
-        "n1": changes_response("n1", waits=waits),
-        "n2": changes_response("n2", waits=waits),
+        "n1": changes_response("n1", blockers=blockers),
+        "n2": changes_response("n2", blockers=blockers),
         "n3": changes_response("n3"),
-        "n4": changes_response("n1", epoch=3, waits=("n2 is slow",), gaining=1),
+        "n4": changes_response("n1", epoch=3, blockers=(Blocker("n2", "slow"),), gaining=1),
     }
     document = changes_document(responses, NAMES)
-    assert document.blocked_by == (BlockedBy("n1", waits[1]), BlockedBy("n3", waits[0]))
+    assert document.blocked_by == (BlockedBy("n1", "no report"), BlockedBy("n3", "n2 waits for it"))
     assert document.nodes == ()
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -169,7 +170,10 @@ def test_choose_next_topology(
     reports = {name: make_report(current, name, told.get(name, {})) for name in current.by_name}
     decision = choose_next_topology(current, reports)
     if isinstance(expected, str):
-        assert any(reason.startswith(expected) for reason in decision.waits), decision.waits
+        assert any(blocker.reason.startswith(expected) for blocker in decision.blockers), decision
+        for blocker in decision.blockers:
+            named = [word for word in re.findall(r"\w+", blocker.reason) if word in current.by_name]
+            assert blocker.node == (named or ["n1"])[0]
         assert decision.proposal is None
     else:
-        assert decision.proposal == expected, decision.waits
+        assert decision.proposal == expected, decision.blockers

@@ -11,7 +11,9 @@ from tests.scenarios.frames import send_batch
 
 @pytest.mark.parametrize("cause", FailureCause)
 def test_the_cause_does_not_depend_on_the_wording(cause):
-    error = failure_error(Failed(1, FailureKind.UNAVAILABLE, "reworded", cause=cause), "")
+    error = failure_error(
+        Failed(1, FailureKind.UNAVAILABLE, "reworded", cause=cause), "", writes=False
+    )
     assert [other for other in FailureCause if has_cause(error, other)] == [cause]
 
 

@@ -30,7 +30,9 @@ from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, QuorumSnapsho
 
 REJECTED, UNKNOWN = OverloadedError("rejected"), IndeterminateError("unknown")
 EXCESS = failure_error(
-    Failed(1, FailureKind.OVERLOADED, "excess", cause=FailureCause.TOO_MANY_REQUESTS), ""
+    Failed(1, FailureKind.OVERLOADED, "excess", cause=FailureCause.TOO_MANY_REQUESTS),
+    "",
+    writes=True,
 )
 
 
