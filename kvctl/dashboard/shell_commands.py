@@ -33,7 +33,6 @@ _SPAN = re.compile(rf"{QUOTED}|(?P<code>{CODE_SPAN})")
 _INVOCATION = re.compile(
     rf"{QUOTED}|(?:(?<=[`(])|(?<=[&|;] ))kvctl (?=(?P<name>[\w-]++)(?! --target ))"
 )
-_CLAUSE = re.compile(rf" \(see {CODE_SPAN}\)|(?:; )?(?:{QUOTED}|{CODE_SPAN}|(?!; | \(see `).)+|.")
 
 
 class ShellCommands(NamedTuple):
@@ -58,10 +57,10 @@ class ShellCommands(NamedTuple):
 
     def describe(self, problems: Iterable[Problem]) -> str:
         """Return one line with the problems, and with the remedies that can be followed."""
-        return join_clauses(problem.format(self.advice) for problem in problems)
+        return join_clauses(problem.format(self.prose, self.advice) for problem in problems)
 
     def advice(self, text: Hint) -> str:
-        """Add `-c` to each command, or else drop the clause that recommends it.
+        """Add `-c` to each command of a hint, or drop the hint if it cannot be followed.
 
         Any stored data in `text` must be quoted.
         """
@@ -70,8 +69,7 @@ class ShellCommands(NamedTuple):
         if "kvctl " not in text or self.cluster == "":
             return text
         if self.cluster is None:
-            clauses = (clause for clause in _CLAUSE.findall(text) if not _needs_cluster(clause))
-            return "".join(clauses).removeprefix("; ")
+            return "" if _needs_cluster(text) else text
         prefix = shell_join("kvctl", *cluster_arguments(self.cluster))
 
         def add_option(invocation: re.Match[str]) -> str:
@@ -84,7 +82,7 @@ class ShellCommands(NamedTuple):
         return _SPAN.sub(rewrite, text)
 
     def prose(self, text: str) -> str:
-        """Like `advice`, but drop only the word `kvctl`, because every clause has information."""
+        """Like `advice`, but for a text that also states facts, so drop only the word `kvctl`."""
         return as_mentions(text) if self.cluster is None else self.advice(text)
 
 

@@ -9,7 +9,7 @@ from textual.app import App
 
 from kvctl.dashboard.shell_commands import ShellCommands, as_mentions
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
-from kvctl.dashboard.widgets.status_bar import StatusBar
+from kvctl.dashboard.widgets.status_bar import PageHint, StatusBar
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl_node.errors import Hint, StoreError
 
@@ -38,6 +38,7 @@ class StatusReporter:
         hint: Hint = "",
         command: Sequence[str] = (),
         *,
+        page_hint: PageHint | None = None,
         sticky: bool = False,
     ) -> None:
         """Show a message in the status bar, with the equivalent `kvctl` arguments in `command`.
@@ -48,7 +49,9 @@ class StatusReporter:
         advice, line = self.shell.advice(hint), self.shell.command(command)
         if advice == RUN_IN_SHELL and not line:
             advice = ""
-        self._app.query_one(StatusBar).show_message(message, style, advice, line, sticky=sticky)
+        self._app.query_one(StatusBar).show_message(
+            message, style, advice, line, page_hint=page_hint, sticky=sticky
+        )
 
     def withdraw_when_over(self, is_in_effect: Callable[[], bool]) -> None:
         """Remove the current message once `is_in_effect` changes from True to False."""
@@ -73,9 +76,6 @@ class StatusReporter:
 
     def show_error(self, error: StoreError) -> None:
         """Show an error with its hint."""
-        if isinstance(error, UnsupportedError):  # Its message names the command that failed.
-            message = as_mentions(error.message)
-        else:
-            # Unlike advice, an error that is entirely about a command cannot be dropped.
-            message = self.shell.advice(error.message) or as_mentions(error.message)
-        self.show(message, BAD, error._advice)
+        # The message of an `UnsupportedError` names the command that failed.
+        adapt = as_mentions if isinstance(error, UnsupportedError) else self.shell.prose
+        self.show(adapt(error.message), BAD, error._advice)

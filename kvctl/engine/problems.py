@@ -242,19 +242,21 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     def remedy(self) -> Remedy | None:
         if isinstance(remedy := self.kind.sequel, str):
             return None
-        return Remedy(remedy.wording, *([*map(self._fill, words)] for words in remedy.commands))
+        commands = ([*map(self._fill, words)] for words in remedy.commands)
+        return Remedy(remedy.wording, *commands, lead=remedy.lead)
 
-    def format(self, adapt: Callable[[str | Remedy], str]) -> str:
+    def format(self, prose: Callable[[str], str], advice: Callable[[str | Remedy], str]) -> str:
         """Return the summary, followed by the remedy or the explanation.
 
-        `adapt` gets the remedy, and each fact that is text, because that can be a node's own hint.
+        A fact that is text can contain a command, so `prose` adapts those of the summary. `advice`
+        adapts the remedy, and the facts of an explanation, such as a node's own hint.
         """
         sequel = self.kind.sequel
-        rest = self._fill(sequel, adapt) if isinstance(sequel, str) else adapt(self.remedy or "")
-        return join_clauses((self._fill(self.kind.summary, adapt), rest))
+        rest = self._fill(sequel, advice) if isinstance(sequel, str) else advice(self.remedy or "")
+        return join_clauses((self._fill(self.kind.summary, prose), rest))
 
     def __str__(self) -> str:
-        return self.format(str)
+        return self.format(str, str)
 
     def _fill(self, template: str, adapt: Callable[[str], str] = str) -> str:
         def word(fact: Fact) -> Fact:

@@ -65,24 +65,26 @@ class Remedy:
     """Advice to run `kvctl` commands, each of which stays a list of words until it is displayed.
 
     `wording` has a `{}` for each command, as in `Remedy("run {} to start it", ("start", "n1"))`.
+    `lead` is a clause in front of that, which is displayed even if the commands are not.
     """
 
-    def __init__(self, wording: str, *commands: Sequence[str]) -> None:
-        self.wording, self.commands = wording, commands
+    def __init__(self, wording: str, *commands: Sequence[str], lead: str = "") -> None:
+        self.wording, self.commands, self.lead = wording, commands, lead
 
     def for_cluster(self, cluster: str | None) -> str:
         """Return the advice, with `-c CLUSTER` in each command that targets a cluster.
 
         Pass "" to omit that option. Pass None if no shell can reach the cluster, in which case the
-        result is "" unless the advice can be followed anyway.
+        result is only `lead`, unless the advice can be followed anyway.
         """
         if cluster is None and any(words[0] not in STANDALONE_COMMANDS for words in self.commands):
-            return ""
+            return self.lead
         lines = (
             command_line(words, "" if words[0] in CLUSTERLESS_COMMANDS else cluster or "")
             for words in self.commands
         )
-        return self.wording.format(*(f"`{line}`" for line in lines))
+        advice = self.wording.format(*(f"`{line}`" for line in lines))
+        return f"{self.lead}; {advice}" if self.lead else advice
 
     def __str__(self) -> str:
         return self.for_cluster("")

@@ -39,6 +39,8 @@ class RecordedWarning(msgspec.Struct, frozen=True):
         kind = ProblemKind.RECORDED_NOTE if self.is_minor else ProblemKind.RECORDED_WARNING
         if self.blocks_start:
             kind = ProblemKind.CANNOT_START
-        message, _, hint = join_clauses(text.split("; ")).partition("; ")
+        message, *clauses = [*filter(None, text.split("; "))] or [""]
+        # No command can reach a recorded cluster, but another problem may follow a remedy.
+        hint = join_clauses(clause for clause in clauses if "`kvctl " not in clause)
         if message:
             yield Problem(kind, self.node, {"message": message, "hint": hint}, self.node_state)

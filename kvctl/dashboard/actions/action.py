@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.dashboard.widgets.status_bar import PageHint
 from kvctl.engine.capabilities import Capability
 from kvctl.health.assessment import Assessment
 from kvctl.health.availability import describe_consequences, describe_exclusions
@@ -72,6 +73,8 @@ class ActionResult(NamedTuple):
     """The remaining work, which runs while other actions proceed."""
     hint: str = ""
     """What the user may want to do next."""
+    page_hint: PageHint | None = None
+    """The page that shows the action's effect."""
     report: Callable[[ShellCommands], Sequence[Text]] = lambda shell: ()
     """Returns the lines to show in a dialog, because they are too long for the status bar."""
     error: StoreError | None = None

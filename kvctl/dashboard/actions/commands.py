@@ -405,8 +405,11 @@ def _key_command(name: str, summary: str, shell_option: str, needs: Capability) 
                 return f"app.inspect({key!r})"
         raise InvalidRequestError(
             f"`{name}` takes exactly one key here",
-            hint=f"put `--` before a key that starts with a dash; for {shell_option}, run "
-            f"`kvctl {name}` in a shell",
+            hint=Remedy(
+                f"for {shell_option}, run {{}} in a shell",
+                name.split(),
+                lead="put `--` before a key that starts with a dash",
+            ),
         )
 
     return ViewCommand(f"{name} KEY", summary, build, needs=needs)

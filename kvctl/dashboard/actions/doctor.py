@@ -43,7 +43,7 @@ def finding_lines(findings: Sequence[DoctorFinding], shell: ShellCommands) -> li
     for finding in sorted(findings, key=lambda finding: finding.informational):
         remedy = f"run `kvctl doctor --fix` to {finding.fix}" if finding.fixable else finding.fix
         style = "bold" if finding.informational else f"bold {WARN}"
-        lines.append(Text.assemble((f"{finding.subject}: ", style), shell.advice(finding.message)))
+        lines.append(Text.assemble((f"{finding.subject}: ", style), shell.prose(finding.message)))
         if remedy := shell.advice(remedy):
             lines.append(Text(f"Remedy: {remedy}", "bold"))
         lines.append(Text())

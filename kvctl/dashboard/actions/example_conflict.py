@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.key_requests import ChangedMeanwhileError, connect
+from kvctl.dashboard.widgets.status_bar import PageHint
 from kvctl.engine.capabilities import Capability
 from kvctl.text.node_names import natural_order
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 
 KEY_PREFIX = "example:cart"
 ANCESTOR, UPDATES = b"milk", (b"milk\neggs", b"milk\nbread")
-SIBLINGS_HINT = "press 3 to see the siblings"
+SIBLINGS_HINT = PageHint("3", "see the siblings")
 
 
 def choose_coordinators(view: ClusterView, key: str) -> tuple[str | None, str | None]:
@@ -50,7 +51,7 @@ def create_conflict(view: ClusterView) -> Action:
         return ActionResult(
             f"wrote {key} twice, concurrently",
             _delete_example(key),
-            hint=SIBLINGS_HINT,
+            page_hint=SIBLINGS_HINT,
         )
 
     return Action((), perform)

@@ -24,7 +24,7 @@ from kvctl.dashboard.actions.action import (
 )
 from kvctl.engine import change_request as wanted
 from kvctl.engine.capabilities import Capability
-from kvctl.text.command_hints import command_arguments
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import UnavailableError
@@ -87,10 +87,12 @@ def decommission(node: str) -> Action:
         except UnavailableError as error:
             if has_cause(error, FailureCause.LEAVING_NODE_STOPPED):
                 # The node's hint suggests --lost, which the prompt does not accept.
-                error.hint = (
-                    f"type `:start {node}` so that it can hand off its data; "
-                    f"to force-remove it, run `kvctl node rm {node} --lost` in a shell"
+                remedy = Remedy(
+                    "to force-remove it, run {} in a shell",
+                    ("node", "rm", node, "--lost"),
+                    lead=f"type `:start {node}` so that it can hand off its data",
                 )
+                raise UnavailableError(error.message, remedy) from error
             raise
 
     return plan._replace(perform=perform)

@@ -94,7 +94,7 @@ class TaskRunner:
             elif (exception := outcome.exception()) is not None:
                 yield failure_warning(task.label, exception)
             else:
-                yield ExitNotice(self._status.shell.advice(outcome.result()), is_success=True)
+                yield ExitNotice(self._status.shell.prose(outcome.result()), is_success=True)
 
     async def _follow(
         self, action: Action, future: Future[str], progress: Callable[[], str]
@@ -113,13 +113,13 @@ class TaskRunner:
             return
         del self._running[future]
         try:
-            self._status.show(self._status.shell.advice(outcome.result()), OK, command=action.words)
+            self._status.show(self._status.shell.prose(outcome.result()), OK, command=action.words)
         except Exception as exception:  # noqa: BLE001 - reported to the user
             error = as_store_error(exception)
             self._status.show_error(error)
             action.on_done(False)
             # Keep the line, because the action that caused the failure may replace the message.
-            reason = self._status.shell.advice(error.message)
+            reason = self._status.shell.prose(error.message)
             line.show(Text.assemble((task.label, "bold"), (f"  failed: {reason}", BAD)))
             await asyncio.sleep(MESSAGE_TIMEOUT_S)
         else:

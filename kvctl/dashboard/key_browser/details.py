@@ -16,6 +16,7 @@ from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, condition_style
 from kvctl.health.node_states import Condition
 from kvctl.schemas.cluster import PlaceDocument
+from kvctl.text.command_hints import Remedy
 from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import sorted_by_name
@@ -101,8 +102,8 @@ def _versions(
             text = sibling.value[:VALUE_BYTES_MAX].decode("utf-8", "backslashreplace")
             yield from (Text(f"  {line}") for line in text.split("\n"))
             if len(sibling.value) > VALUE_BYTES_MAX:
-                note = shell.advice("truncated; run `kvctl get KEY` for the complete value")
-                yield Text(f"  ({note})", DIM)
+                hint = Remedy("run {} for the complete value", ("get", "KEY"), lead="truncated")
+                yield Text(f"  ({shell.advice(hint)})", DIM)
 
 
 def _summarize(version: Version, *, has_clock: bool) -> str:

@@ -213,7 +213,7 @@ def _format_time(entry: LogEntry) -> str:
 
 
 def _full_text(context: RenderContext, run: Repeats) -> str:
-    text = context.shell.advice(run.last.text)
+    text = context.shell.prose(run.last.text)
     if run.total == 1:
         return text
     return f"{text}  (the last of {run.total} since {_format_time(run.first)[:8]})"
@@ -227,7 +227,7 @@ def _row(context: RenderContext, run: Repeats) -> Row:
             Cell(_format_time(entry), DIM),
             Cell(entry.node, node_color(context.node_indexes.get(entry.node, 0))),
             Cell(f"{TIMES}{run.total}" if run.total > 1 else "", "bold"),
-            Cell(context.shell.advice(entry.message), _STYLES[entry.severity]),
+            Cell(context.shell.prose(entry.message), _STYLES[entry.severity]),
         ),
         full_text=f"{entry.node} {_full_text(context, run)}",
     )

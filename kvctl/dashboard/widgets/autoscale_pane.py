@@ -8,6 +8,7 @@ from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, EMPTY, FULL, OK, SEPARATOR, WARN
 from kvctl.dashboard.widgets.node_rows import format_age
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 
 GAUGE_WIDTH = 25
@@ -22,15 +23,15 @@ def autoscale_lines(status: AutoscaleDocument, node_count: int, shell: ShellComm
         f": {pluralize(node_count, 'node')}, min {status.min}, max {status.max}",
     )
     if not status.running:
-        problem = shell.advice("the autoscaler is not running; run `kvctl up` to restart it")
-        return [summary, Text(problem, BAD)]
+        remedy = Remedy("run {} to restart it", ("up",), lead="the autoscaler is not running")
+        return [summary, Text(shell.advice(remedy), BAD)]
     if status.age_ms is None:
         return [summary, Text("the autoscaler has not sampled the load yet", DIM)]
     summary.append(f"; sampled {format_age(max(0, status.age_ms))} ago", DIM)
     # An old recording lacks the next step.
     lines = [summary, _gauge(status), Text.assemble(("next ", DIM), status.next_step or "unknown")]
     if status.blocked:
-        lines.append(Text(shell.advice(f"blocked: {'; '.join(status.blocked)}"), WARN))
+        lines.append(Text(shell.prose(f"blocked: {'; '.join(status.blocked)}"), WARN))
     return lines
 
 

@@ -16,6 +16,7 @@ from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
+from kvctl.text.command_hints import Remedy
 
 ENTRIES_MAX = 100
 _TIME_WIDTH = len("12:00:07  ")
@@ -57,7 +58,8 @@ class HistoryPane(VerticalScroll):
         self._history, self._painted = history, (history, now, empty, width, is_held)
         lines = [Text(f"The history can be incomplete: {note}.", DIM) for note in history.notes]
         if (omitted := len(history.entries) - ENTRIES_MAX) > 0:
-            advice = shell.advice(f"Run `kvctl why KEY` for the {omitted:,} earlier entries.")
+            remedy = Remedy(f"Run {{}} for the {omitted:,} earlier entries.", ("why", "KEY"))
+            advice = shell.advice(remedy)
             lines.append(Text(advice or f"{omitted:,} earlier entries are not shown.", DIM))
         for at_ms, facts in history.entries[-ENTRIES_MAX:]:
             when = format_local_time(at_ms).partition(".")[0]
@@ -65,7 +67,7 @@ class HistoryPane(VerticalScroll):
         if not history.entries:
             lines.append(Text(empty, DIM))
         for note in now:
-            lines += self._entry("now", Text(shell.advice(note), WARN), width)
+            lines += self._entry("now", Text(shell.prose(note), WARN), width)
         self._text.show(*lines)
         if is_held:
             self.border_title = "history (scroll to the end for newer entries)"

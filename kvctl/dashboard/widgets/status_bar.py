@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from typing import NamedTuple
 
 from rich.text import Text
 from textual.timer import Timer
@@ -19,6 +20,7 @@ from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.engine.problems import join_clauses
 from kvctl.text.width import cell_width, stabilize_width
 
 MESSAGE_TIMEOUT_S = 30.0
@@ -34,6 +36,13 @@ _GAP = "  "
 _TIP = "tip:"
 
 
+class PageHint(NamedTuple):
+    """Advice to open a page, which is hidden while that page is on display."""
+
+    key: str
+    purpose: str
+
+
 class StatusBar(WrappedText):
     """The message area above the key hints."""
 
@@ -45,6 +54,7 @@ class StatusBar(WrappedText):
         self._hides_if_empty = hides_if_empty
         self.display = not hides_if_empty
         self._current = ("", "", "", "")
+        self._page_hint: PageHint | None = None
         self._tip = ""
         self._page_key = ""
         self._message_timers: list[Timer] = []
@@ -59,6 +69,7 @@ class StatusBar(WrappedText):
         hint: str = "",
         command: str = "",
         *,
+        page_hint: PageHint | None = None,
         sticky: bool = False,
     ) -> None:
         """Show a message. It expires after `MESSAGE_TIMEOUT_S` unless `sticky` is set."""
@@ -67,6 +78,7 @@ class StatusBar(WrappedText):
         self._message_timers = [] if sticky else [self.set_interval(AGE_STEP_S, self._grow_older)]
         self._shown_s, self._age_s = time.monotonic(), 0
         self._current, self._tip = (message, style, hint, command), ""
+        self._page_hint = page_hint
         self.display = bool(message) or not self._hides_if_empty
         self.on_resize()
 
@@ -98,10 +110,11 @@ class StatusBar(WrappedText):
     def prefix_message(self, text: str) -> None:
         """Put `text` in front of the current message, keeping its style, hint and command."""
         message, style, hint, command = self._current
-        self.show_message(f"{text}; {message}" if message else text, style, hint, command)
+        message = join_clauses((text, message))
+        self.show_message(message, style, hint, command, page_hint=self._page_hint)
 
     def set_page_key(self, key: str) -> None:
-        """Hide any advice to press `key`, which opens the page that is now on display.
+        """Hide any `PageHint` for `key`, which opens the page that is now on display.
 
         A tip ends here too, because the new page may have advice of its own.
         """
@@ -125,8 +138,8 @@ class StatusBar(WrappedText):
     def on_resize(self) -> None:
         """Wrap the message for the new width."""
         message, style, hint, command = self._current
-        followed = f"press {self._page_key} "
-        hint = "; ".join(part for part in hint.split("; ") if not part.startswith(followed))
+        if (page := self._page_hint) and page.key != self._page_key:
+            hint = join_clauses((f"press {page.key} to {page.purpose}", hint))
         is_advice = style == DIM or message == _TIP  # Only an outcome has an age.
         if message and self._age_s and not is_advice:
             message += f" ({self._age_s}s ago)"

@@ -6,7 +6,7 @@ import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.keys.write_clock import WriteClock
-from kvctl.dashboard.widgets.status_bar import status_lines
+from kvctl.dashboard.widgets.status_bar import PageHint, status_lines
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeLookups, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     all_up,
@@ -48,7 +48,8 @@ def test_advice_about_a_node_acts_on_that_node_whichever_is_selected() -> None:
 
 def test_advice_to_open_a_page_is_hidden_on_that_page() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        dashboard.app.show_status("wrote k", hint="press 3 to see it; press U to undo")
+        page_hint = PageHint("3", "see it")
+        dashboard.app.status.show("wrote k", hint="press U to undo", page_hint=page_hint)
         await dashboard.click("press 3")
         await dashboard.until(lambda: dashboard.app.page.NAME == "conflicts")
         assert "press 3" not in dashboard.notice and "press U" in dashboard.notice

@@ -23,22 +23,22 @@ _FRAGMENTS = ("kvctl", "kvctl down", "`", "'", '"', " ", "; ", "| ", "by `", "\\
 
 
 @pytest.mark.parametrize(
-    ("text", "named", "dropped"),
+    ("text", "named"),
     [
-        ("n1's down; run `kvctl up`", "n1's down; run `kvctl -c stage up`", "n1's down"),
-        ("run `kvctl up`; press U", "run `kvctl -c stage up`; press U", "press U"),
-        ("died (see `kvctl logs`)", "died (see `kvctl -c stage logs`)", "died"),
-        ("run `mv a b && kvctl recover`", "run `mv a b && kvctl -c stage recover`", ""),
-        ("run `kvctl -c stage up`", "run `kvctl -c stage up`", ""),
-        ("run `kvctl doctor --fix`", "run `kvctl doctor --fix`", ""),
-        ("erase it by `kvctl reset`", "erase it by `kvctl -c stage reset`", ""),
-        ("run `kvctl -q reset`", "run `kvctl -c stage -q reset`", ""),
-        ("run `sleep 1; kvctl reset`", "run `sleep 1; kvctl -c stage reset`", ""),
-        ("run `id=$(kvctl isolate n1)`", "run `id=$(kvctl -c stage isolate n1)`", ""),
+        ("n1's down; run `kvctl up`", "n1's down; run `kvctl -c stage up`"),
+        ("run `kvctl up`; press U", "run `kvctl -c stage up`; press U"),
+        ("died (see `kvctl logs`)", "died (see `kvctl -c stage logs`)"),
+        ("run `mv a b && kvctl recover`", "run `mv a b && kvctl -c stage recover`"),
+        ("run `kvctl -c stage up`", "run `kvctl -c stage up`"),
+        ("run `kvctl doctor --fix`", "run `kvctl doctor --fix`"),
+        ("erase it by `kvctl reset`", "erase it by `kvctl -c stage reset`"),
+        ("run `kvctl -q reset`", "run `kvctl -c stage -q reset`"),
+        ("run `sleep 1; kvctl reset`", "run `sleep 1; kvctl -c stage reset`"),
+        ("run `id=$(kvctl isolate n1)`", "run `id=$(kvctl -c stage isolate n1)`"),
     ],
 )
-def test_advice_names_the_cluster_or_is_dropped(text: str, named: str, dropped: str) -> None:
-    assert (STAGE.advice(text), UNREACHABLE.advice(text)) == (named, dropped)
+def test_advice_names_the_cluster_or_is_dropped(text: str, named: str) -> None:
+    assert (STAGE.advice(text), UNREACHABLE.advice(text)) == (named, "")
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_prose_keeps_every_clause_but_no_command_that_would_reach_another_cluste
     ("shell", "error", "shown"),
     [
         (STAGE, StoreError("down; run `kvctl up`"), "down; run `kvctl -c stage up`"),
-        (UNREACHABLE, StoreError("down; run `kvctl up`"), "down"),
+        (UNREACHABLE, StoreError("down; run `kvctl up`"), "down; run `up`"),
         (UNREACHABLE, StoreError("`kvctl up` failed"), "`up` failed"),
         (STAGE, UnsupportedError("cannot use `kvctl wipe`"), "cannot use `wipe`"),
     ],

@@ -62,7 +62,7 @@ def test_a_problem_survives_a_recording(kind: ProblemKind) -> None:
 def test_the_sentences_of_an_old_recording_become_problems() -> None:
     loss = "has lost data; run `kvctl recover` to restore it from lost+found"
     warnings = [
-        {"text": f"disk is bad; run `kvctl wipe n1`; {loss}", "node": "n1", "blocks_start": True},
+        {"text": f"bad disk; run `kvctl up`; slow; {loss}", "node": "n1", "blocks_start": True},
         {"text": "was rebuilding", "node": "n2", "node_state": "rebuilding"},
         {"text": "killed by `kvctl kill`", "node": "n3"},
         {"text": "using TCP", "is_minor": True},
@@ -74,8 +74,8 @@ def test_the_sentences_of_an_old_recording_become_problems() -> None:
     assert problems["n3"] == (ProblemKind.KILLED("n3"),)
     lost, exited = problems["n1"]
     assert (lost.kind, exited.kind) == (ProblemKind.DATA_LOST, ProblemKind.CANNOT_START)
-    assert str(exited) == "disk is bad; run `kvctl wipe n1`"
-    assert ShellCommands(None).describe([exited]) == "disk is bad"
+    assert str(exited) == "bad disk; slow"
+    assert ShellCommands(None).describe([exited]) == "bad disk; slow"
     assert [(problem.severity, problem.summary) for problem in problems[""]] == [
         (Severity.MINOR, "using TCP"),
         (Severity.WARNING, "the cluster is split"),

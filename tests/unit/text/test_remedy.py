@@ -35,3 +35,9 @@ def test_only_a_remedy_that_needs_no_cluster_is_shown_without_one() -> None:
     shell = ShellCommands(None)
     assert shell.advice(REMEDY) == ""
     assert shell.advice(Remedy("see {}", ("help", "keys"))) == "see `kvctl help keys`"
+
+
+def test_the_lead_is_displayed_with_or_without_the_commands() -> None:
+    remedy = Remedy("see {}", ("status",), lead="truncated")
+    assert remedy.for_cluster("stage") == "truncated; see `kvctl -c stage status`"
+    assert remedy.for_cluster(None) == "truncated"

@@ -24,6 +24,7 @@ from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
+from kvctl.dashboard.widgets.status_bar import PageHint
 from kvctl.errors import HomeError
 from kvctl.extensions.lab.puzzles.puzzle import Puzzle
 from kvctl.extensions.lab.steps.session import Run
@@ -162,7 +163,7 @@ class LabApp(KvctlApp):
         for line in (*lines, "settle"):
             if not self.steps.try_take(line):
                 return
-        self.status.show(f"wrote {key} twice, concurrently", hint=SIBLINGS_HINT)
+        self.status.show(f"wrote {key} twice, concurrently", page_hint=SIBLINGS_HINT)
 
     def action_traffic(self) -> None:
         self.status.show(
@@ -175,7 +176,7 @@ class LabApp(KvctlApp):
         self.status.show(
             "the key browser is not available in the lab",
             DIM,
-            "press 9 to see the keys on each node",
+            page_hint=PageHint("9", "see the keys on each node"),
         )
 
     def action_seek(self, steps: int) -> None:
