@@ -45,6 +45,7 @@ from kvctl.dashboard.actions.syntax import (
     shell_only_error,
 )
 from kvctl.dashboard.model.hint_queues import hint_queues
+from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import check_names, expand_selectors
 from kvctl.engine.startup import wait_for_response
@@ -57,8 +58,7 @@ from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.engine.action_text import PAST_TENSE
-from kvctl.engine.base import Engine
+    from kvctl.engine.base import Engine
 
 ResolvedCommand = Action | str
 """An action on the cluster, or a Textual action string for the application."""
