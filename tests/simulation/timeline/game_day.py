@@ -25,13 +25,16 @@ from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.event_parsing import read_event
 from kvctl.engine.operator_events import OPERATOR, NodeCrashed, OperatorAction
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment, Host
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.lateness import Lateness, find_lateness
 from kvctl.processes.client_load import ClientLoad, Outcomes
 from kvctl_node.config import NodeSpec
+from kvctl_node.core.node import Node
 from kvctl_node.errors import StoreError
 from kvctl_node.membership.failure_detector import Liveness
 from kvctl_node.membership.pace import Pace
+from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, NewMember
 from kvctl_node.protocol.client_messages import Failed
 from kvctl_node.protocol.events import KEY_EVENTS, FaultLifted, FaultSet, NodeEvent
@@ -124,6 +127,8 @@ class GameDay(SimulatedCluster):
         self._latest: dict[tuple[object, ...], EventKey] = {}
         self._change: Iterator[None] = iter(())
         self._sent_s: dict[int, int] = {}
+        self._turn_ms: dict[str, int] = {}
+        """When each node began the turn that it has yet to finish."""
         super().__init__(self.draw.choice((3, 4, 5)), mode="sloppy", seed=seed, partitions=8)
         self.names = list(self.hosts)
         self.faults = draw_faults(self.draw, self.names)
@@ -155,16 +160,25 @@ class GameDay(SimulatedCluster):
 
     # ------------------------------------------------------------ logs
 
+    def _turn(self, host: Host, arrivals: Arrivals) -> None:
+        self._turn_ms[host.name] = self.wall_ms
+        super()._turn(host, arrivals)
+
     def on_event(self, name: str, event: NodeEvent) -> None:
+        """Log an event after its turn's commit, with the time of the turn's start, as nodes do."""
         if event.kind in KEY_EVENTS:
             return
-        self._log(name, event)
+        self._log(name, event, at_ms=self._turn_ms.get(name))
         if event.kind == "node_started":
             for fault in self._active.values():
                 if fault.touches(name) and not fault.hidden:
                     self._log(name, FaultSet(fault.at(name)))
         elif event.subject in self.node(name).parts.membership.detector.members:
             self._observe_reporter(self.logged[-1])
+
+    def on_exit(self, name: str, reason: str) -> None:
+        super().on_exit(name, reason)
+        self._turn_ms.pop(name, None)
 
     def _observe_reporter(self, event: NodeEvent) -> None:
         """Record the true state behind an event, and forget that of any which it supersedes."""
@@ -189,12 +203,19 @@ class GameDay(SimulatedCluster):
             hints,
         )
 
-    def _log(self, name: str, *events: NodeEvent) -> None:
+    def _end_turn(
+        self, host: Host, node: Node, now: Instant, crash_point: CrashMoment | None
+    ) -> None:
+        super()._end_turn(host, node, now, crash_point)
+        self._turn_ms.pop(host.name, None)
+
+    def _log(self, name: str, *events: NodeEvent, at_ms: int | None = None) -> None:
+        at_ms = at_ms or self.wall_ms
         generation = 0 if name == OPERATOR else self.node(name).identity.generation
         for event in events:
             self._counts[name, generation] += 1
             seq = self._counts[name, generation]
-            stamped = replace(event, at_ms=self.wall_ms, node=name, generation=generation, seq=seq)
+            stamped = replace(event, at_ms=at_ms, node=name, generation=generation, seq=seq)
             self.logged.append(read_event(stamped.to_line()))
             self._unseen.append(self.logged[-1])
 
@@ -337,6 +358,7 @@ class GameDay(SimulatedCluster):
         self._discard([name for name in self.names if name not in newest.members])
 
     def _start_joiner(self, name: str) -> NewMember:
+        self._notice_crashes()
         self._begin("start", [name])
         self._log(OPERATOR, OperatorAction.START.event(name))
         self._set_names([*self.names, name])

@@ -107,11 +107,12 @@ def check_ending(day: GameDay, cause: Cause, text: str) -> None:
     else:
         endings = [item for item in later if item.what in ("completed", "rolled back", "failed")]
         assert set(re.findall(r"n\d", text)) == cause.nodes, text
-    stated = re.search(r", ([a-z ]+) after (?:(\d+)s)?", text)
+    stated = re.search(r", ([a-z ]+) after (?:(\d+)m(?!s))?(?:(\d+)s)?", text)
     assert bool(stated) == bool(endings), f"wrong about its end: {text}"
     for ending in endings:
         assert ending.what in stated[1], text
-        assert abs(1000 * int(stated[2] or 0) - (ending.at_ms - cause.at_ms)) <= 1000, text
+        delay_s = 60 * int(stated[2] or 0) + int(stated[3] or 0)
+        assert abs(1000 * delay_s - (ending.at_ms - cause.at_ms)) <= 1000, text
 
 
 def check_in_force(day: GameDay, summaries: Sequence[Summary]) -> None:
