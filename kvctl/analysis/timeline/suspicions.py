@@ -65,7 +65,7 @@ class _LivenessViews:
         match event:
             case MemberSuspected() | MemberDown():
                 self._begin(event, is_down=isinstance(event, MemberDown))
-            case MemberRefuted() if subject in self.held[node]:  # It is not up without contact.
+            case MemberRefuted() if subject in self._view(node):  # It is not up without contact.
                 self._begin(event, is_down=False)
             case MemberAlive() | MemberLeft():
                 self._end(node, [subject], at_ms)
@@ -82,7 +82,7 @@ class _LivenessViews:
                 self._halted.discard(subject)
                 self._removed.discard(subject)
             case OperatorPaused():
-                self._paused[subject] = dict(self.held[subject])
+                self._paused[subject] = dict(self._view(subject))
                 self._end(subject, self._paused[subject], at_ms)
             case OperatorResumed() | WasStalled():
                 self._resume(subject or node, at_ms)
@@ -91,7 +91,11 @@ class _LivenessViews:
         node, subject, at_ms = event.node, event.subject, event.at_ms
         self._end(node, [subject], at_ms)
         if node not in self._halted and subject not in self._removed:
-            self.held[node][subject] = Suspicion(subject, is_down, Span(at_ms, ONGOING))
+            self._view(node)[subject] = Suspicion(subject, is_down, Span(at_ms, ONGOING))
+
+    def _view(self, observer: str) -> dict[str, Suspicion]:
+        """Return a node's opinions. Its last events can be sorted after the record of a pause."""
+        return self._paused.get(observer, self.held[observer])
 
     def _end(self, observer: str, subjects: Iterable[str], at_ms: int) -> None:
         for subject in subjects:

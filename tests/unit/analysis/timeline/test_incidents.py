@@ -131,6 +131,18 @@ def test_the_suspicions_of_a_node_end_with_its_process_and_rest_during_a_pause()
     assert summary.incident.is_over and summary.impacts.total.marked_down_ms == {"n2": 7000}
 
 
+def test_a_verdict_that_follows_the_record_of_a_pause_rests_too() -> None:
+    history = History()
+    history.act(KILL, 1, "n2")
+    history.act(OperatorAction.PAUSE, 5, "n1")
+    history.add("n1", 5, "member_down", member="n2")
+    history.act(OperatorAction.RESUME, 15, "n1")
+    history.act(START, 17, "n2")
+    history.add("n1", 18, "member_alive", member="n2")
+    [summary] = summaries(history, [], 99)
+    assert summary.incident.is_over and summary.impacts.total.marked_down_ms == {"n2": 3000}
+
+
 def test_down_ends_an_incident_and_neither_it_nor_up_begins_one() -> None:
     history = History()
     history.act(KILL, 1, "n2")
