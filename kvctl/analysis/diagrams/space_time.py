@@ -60,6 +60,13 @@ class TimelineRow(NamedTuple):
     is_ongoing: bool = False
     finding: str = ""
     """The row's verdict on lateness, without its reporters, for the summary of an incident."""
+    verdict_kind: str = ""
+    """The kind of a row about lateness, whose anchor may be any event that changed the verdict."""
+
+    @property
+    def kind(self) -> str:
+        """The kind of event that the row describes."""
+        return self.verdict_kind or self.anchor.kind
 
     @classmethod
     def of_events(cls, text: str, events: Sequence[NodeEvent]) -> TimelineRow:

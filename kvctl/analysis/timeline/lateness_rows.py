@@ -149,6 +149,15 @@ class LatenessReplay:
             if commit_ms is not None or isinstance(event, PeerPrompt):
                 self._commits_ms[name] = commit_ms or 0
 
+    def _seems_hung(self, name: str) -> bool:
+        """Return whether every peer has lost contact with a node that has reported no trouble."""
+        peers = self._responding - self._halted - {name}
+        is_silent = all(
+            (peer, name) in self._unreachable and (name, peer) not in self._unreachable
+            for peer in peers
+        )
+        return bool(peers) and is_silent and not self._commits_ms.get(name)
+
     def _measurements(self, name: str) -> _Measurements:
         peers = {
             peer: _UNREACHABLE
@@ -162,7 +171,9 @@ class LatenessReplay:
         observers = (
             sorted(self._responding - self._halted, key=natural_order) if self._paces else ()
         )
-        measured = {name: self._measurements(name) for name in observers}
+        measured = {
+            name: self._measurements(name) for name in observers if not self._seems_hung(name)
+        }
         before, now = self._shown, find_lateness(measured, self._replica_timeout_ms)
         for name in (name for name in before.nodes if name not in now.nodes):
             yield _recovery_row(f"{name} is", burst, [(name,)])
@@ -201,7 +212,8 @@ def _is_close(first_ms: int, second_ms: int) -> bool:
 def _verdict_row(
     verdict: str, source: str, evidence: Sequence[NodeEvent], node: str = ""
 ) -> TimelineRow:
-    return _row(verdict + source, evidence, node)._replace(finding=escape_unprintable(verdict))
+    row = _row("peer_late", verdict + source, evidence, node)
+    return row._replace(finding=escape_unprintable(verdict))
 
 
 def _recovery_row(
@@ -211,9 +223,8 @@ def _recovery_row(
     reports = _reports(burst, subjects, PeerPrompt)
     node = subjects[0][0] if len(subjects[0]) == 1 else ""
     state = "no longer late" if reports else "no longer reported late"
-    return _row(
-        f"{text} {state}{_reporters(reports, node)}", reports or _involving(burst, subjects), node
-    )
+    evidence = reports or _involving(burst, subjects)
+    return _row("peer_prompt", f"{text} {state}{_reporters(reports, node)}", evidence, node)
 
 
 def _reports(
@@ -240,5 +251,6 @@ def _reporters(reports: Sequence[NodeEvent], node: str = "") -> str:
     return f"  (reported by {format_names(reporters - {node} or reporters)})" if reports else ""
 
 
-def _row(text: str, evidence: Sequence[NodeEvent], node: str = "") -> TimelineRow:
-    return TimelineRow.of_events(escape_unprintable(text), evidence)._replace(subject=node)
+def _row(kind: str, text: str, evidence: Sequence[NodeEvent], node: str) -> TimelineRow:
+    row = TimelineRow.of_events(escape_unprintable(text), evidence)
+    return row._replace(subject=node, verdict_kind=kind)

@@ -166,7 +166,7 @@ def _row_document(row: TimelineEntry) -> TimelineRowDocument:
     if isinstance(row, ClientRow):
         kind, sources = "client_requests_failed", row.sources
     else:
-        kind = row.anchor.kind
+        kind = row.kind
         sources = tuple(sorted({event.node for event in row.events}, key=natural_order))
     return TimelineRowDocument(
         row.at_ms, row.until_ms, row.text, kind, sources, row.failed, row.is_ongoing, row.is_minor

@@ -434,7 +434,7 @@ def _row(
     if isinstance(entry, TimelineRow):
         reporter = "" if entry.anchor.node == OPERATOR else entry.anchor.node
         style = _group_style(entry.events)
-        if entry.anchor.kind in INTERVENTION_KINDS:
+        if entry.kind in INTERVENTION_KINDS:
             style = f"bold {style}"
     link_color = _column_color(context, reporter)
     parts = [

@@ -83,12 +83,12 @@ def check_rows(day: GameDay, second: int, rows: Sequence[TimelineEntry]) -> None
     logged = [row for row in rows if isinstance(row, TimelineRow)]
     shown = {event_key(event) for row in logged for event in row.events}
     assert shown == set(map(event_key, day.logged)), "every event is in a row"
-    actions = [row for row in logged if row.anchor.kind in INTERVENTION_KINDS and not row.is_minor]
+    actions = [row for row in logged if row.kind in INTERVENTION_KINDS and not row.is_minor]
     check_causes(day, actions)
     check_hidden_faults(day, logged)
     for row in logged:
         check_reporters(day, row)
-        if row.anchor.kind not in (*INTERVENTION_KINDS, "requests_failed"):
+        if row.kind not in (*INTERVENTION_KINDS, "requests_failed"):
             check_row(day, row, actions)
     check_counts(day, second, [(row.text, row.at_ms) for row in rows])
 

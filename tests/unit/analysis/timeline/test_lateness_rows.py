@@ -47,6 +47,39 @@ def test_a_late_node_has_two_rows_for_each_period() -> None:
     ]
 
 
+def test_a_late_link_does_not_keep_the_figure_of_one_that_has_recovered() -> None:
+    reports = Reports().late(1, "n1>n2", 1200).late(1, "n3>n4", 3600).prompt(10, "n3>n4")
+    latest = [text for _, text in reports.rows(nodes=5) if "n1<>n2" in text][-1]
+    assert latest.startswith("link n1<>n2 is late: its round trip is 1.2s")
+
+
+def test_a_link_is_no_longer_late_once_one_of_its_ends_hangs() -> None:
+    reports = Reports().late(1, "n1>n2 n2>n1")
+    for observer in ("n2", "n3"):
+        reports.add(observer, 9, "peer_unreachable", peer="n1", reason="silent")
+    assert reports.rows()[-1] == (9, "link n1<>n2 is no longer reported late")
+
+
+def test_a_node_that_hangs_has_no_vote_on_who_is_late() -> None:
+    reports = Reports().late(1, "n2>n1 n3>n1")
+    for observer in ("n1", "n2", "n3", "n4"):
+        reports.add(observer, 9, "peer_unreachable", peer="n5", reason="silent")
+    (_, before), after = reports.rows(nodes=5)
+    assert before.startswith("links n1<>n2, n1<>n3 are late")
+    assert after == (9, "n1 is late: n2, n3 measure a round trip of 1.43s")
+
+
+def test_a_verdict_that_a_removal_changes_is_not_a_second_removal() -> None:
+    reports = Reports().late(1, AROUND_N2)
+    reports.act(OperatorAction.REMOVE, 9, "n2")
+    rows = timeline_rows(reports.events, members=["n1", "n3"], now_ms=BEGAN_MS)
+    assert [(row.kind, row.text) for row in rows if not row.is_minor] == [
+        ("peer_late", LATE_N2),
+        ("operator_removed", "operator removed n2"),
+        ("peer_prompt", "n2 is no longer reported late"),
+    ]
+
+
 def test_reports_that_leave_the_verdict_as_it_is_get_no_row() -> None:
     reports = Reports().late(1, "n1>n2 n3>n2").late(9, "n2>n1 n2>n3")
     reports.prompt(15, "n2>n1").late(20, "n2>n1", 2100, "too late").late(25, "n1>n2 n3>n2", 1600)
