@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import Enum
+from itertools import permutations
 
 from kvctl.engine.link_selectors import format_links as format_link_pairs
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import sort_names
-from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 
 LINKS_SHOWN_MAX = 6
 
@@ -38,8 +40,20 @@ def link_effect(fault: LinkFault) -> Effect:
     return Effect.DELAY if fault.delay_ms else Effect.DUPLICATION
 
 
-def format_links(fault: LinkFault) -> str:
-    """Format a fault's links as `n1<>n2 n1>n3`, or else its nodes, abbreviating long lists."""
+def is_on_all_links(fault: LinkFault, members: Collection[str]) -> bool:
+    """Return whether a fault is on every link among three or more members, and on no client."""
+    links = set(fault.links)
+    is_complete = len(members) > 2 and all(link in links for link in permutations(members, 2))
+    return is_complete and not fault.touches(CLIENT)
+
+
+def format_links(fault: LinkFault, members: Collection[str]) -> str:
+    """Format a fault's links, or else its nodes, in brief, given the cluster's members."""
+    return "all links" if is_on_all_links(fault, members) else list_links(fault)
+
+
+def list_links(fault: LinkFault) -> str:
+    """List a fault's links as `n1<>n2 n1>n3`, or else its nodes, abbreviating long lists."""
     links = sort_names(fault.nodes or ()) or format_link_pairs(fault.links)
     if len(links) > LINKS_SHOWN_MAX:
         return f"{' '.join(links[:LINKS_SHOWN_MAX])} and {len(links) - LINKS_SHOWN_MAX} more"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
@@ -31,6 +31,9 @@ class Inventory(Protocol):
 
     def active_faults(self, path: Path) -> tuple[LinkFault, ...]:
         """Return a cluster's network faults without contacting its nodes."""
+
+    def node_names(self, path: Path) -> Sequence[str]:
+        """Return a cluster's members. Raises `StoreError` if its files are unreadable."""
 
     def diagnose(self, path: Path) -> Iterator[Diagnosis]:
         """Yield a cluster's problems. The caller holds the cluster's lock."""

@@ -16,7 +16,7 @@ from kvctl.analysis.timeline.interventions import (
     fault_adjective,
     fault_label,
 )
-from kvctl.engine.fault_text import format_effect, format_links
+from kvctl.engine.fault_text import format_effect, list_links
 from kvctl.engine.operator_events import (
     ActionEvent,
     ChangeCanceled,
@@ -61,7 +61,7 @@ def describe_action(action: Action) -> str:
         case FaultLifted():
             verb = FAULT_ENDINGS.get(first.by)
             ending = f"{first.fault} {verb}" if verb else f"healed {first.fault}"
-            text = f"{ending}: {fault_label(action.fault)}" if action.fault else ending
+            text = f"{ending}: {_short_name(action, action.fault)}" if action.fault else ending
         case _ if action.fault:
             text = f"injected {action.fault.id}: {_describe_fault(action, action.fault)}"
         case _:
@@ -89,6 +89,13 @@ def _describe_fault(action: Action, fault: LinkFault) -> str:
     return f"{name}  ({effect})" if effect else name
 
 
+def _short_name(action: Action, fault: LinkFault) -> str:
+    """Name a fault without a list of its links."""
+    if fault.kind == "link" and action.is_on_all_links:
+        return name_fault(fault, is_on_all_links=True)
+    return fault_label(fault)
+
+
 def name_fault(fault: LinkFault, *, is_on_all_links: bool) -> str:
     """Name a fault with its links or its nodes. The caller must escape the result."""
     if fault.kind == "link" and is_on_all_links:
@@ -96,7 +103,7 @@ def name_fault(fault: LinkFault, *, is_on_all_links: bool) -> str:
     if fault.kind == "partition" and (groups := partition_groups(fault)):
         return f"partition {' | '.join(sorted(map(format_names, groups)))}"
     has_links = fault.kind in ("link", "partition")
-    return f"{fault_label(fault)} {format_links(fault)}" if has_links else fault_label(fault)
+    return f"{fault_label(fault)} {list_links(fault)}" if has_links else fault_label(fault)
 
 
 def unnamed_effect(fault: LinkFault) -> str:

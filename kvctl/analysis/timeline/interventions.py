@@ -7,13 +7,14 @@ an old log, or if the command was interrupted before it could record the fault.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby, permutations
+from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.analysis.event_format import format_members, of_type
 from kvctl.analysis.timeline.crash_times import date_crashes
 from kvctl.analysis.timeline.roster import Roster
+from kvctl.engine.fault_text import is_on_all_links
 from kvctl.engine.operator_events import (
     OPERATOR,
     OPERATOR_EVENT_KINDS,
@@ -145,8 +146,7 @@ def _fault_actions(events: Sequence[NodeEvent]) -> Iterator[Action]:
 
 def _with_extent(action: Action, roster: Roster) -> Action:
     members, fault = roster.at(action.at_ms), action.fault
-    is_on_all = fault and len(members) > 2 and set(fault.links) == set(permutations(members, 2))
-    return action._replace(is_on_all_links=bool(is_on_all))
+    return action._replace(is_on_all_links=fault is not None and is_on_all_links(fault, members))
 
 
 def _is_record(event: FaultSet | FaultLifted) -> bool:

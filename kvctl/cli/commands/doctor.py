@@ -9,6 +9,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import hint_with_cluster
 from kvctl.cli.registration import command
 from kvctl.cli.render.faults import active_faults_note
+from kvctl.cluster.faults.fault_files import node_directories
 from kvctl.cluster.home import Home
 from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import DoctorFinding
@@ -52,13 +53,7 @@ def doctor(
     if not findings:
         run.out.note_if_table("no problems found")
     for name in cluster_names():
-        directory = cluster_directory(name)
-        if inventory := inventory_of(directory):
-            faults = inventory.active_faults(directory.path)
-        else:
-            faults = Cluster(name=name).network.persisted_faults()
-        if faults:  # Injected faults are intentional, but often explain puzzling behavior.
-            run.out.note(f"{name}: {hint_with_cluster(active_faults_note(faults), name)}")
+        _note_faults(run, name)
     is_healthy = all(finding.fixed or finding.informational for finding in findings)
     return ExitCode.DONE if is_healthy else ExitCode.NO
 
@@ -67,3 +62,15 @@ def _remedy(finding: DoctorFinding) -> str:
     if finding.fixed:
         return f"done: {finding.fix}"
     return f"--fix: {finding.fix}" if finding.fixable else finding.fix
+
+
+def _note_faults(run: Invocation, name: str) -> None:
+    """List a cluster's injected faults, which are intentional but can explain puzzling behavior."""
+    directory = cluster_directory(name)
+    if inventory := inventory_of(directory):
+        faults = inventory.active_faults(directory.path)
+    else:
+        faults = Cluster(name=name).network.persisted_faults()
+    if faults:
+        members = inventory.node_names(directory.path) if inventory else node_directories(directory)
+        run.out.note(f"{name}: {hint_with_cluster(active_faults_note(faults, members), name)}")

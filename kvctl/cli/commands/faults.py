@@ -6,7 +6,7 @@ applies its own faults, persists them across restarts, and removes them when `--
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Annotated
 
 import msgspec
@@ -17,7 +17,7 @@ from kvctl.cli.diagnosis import revival_commands
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
 from kvctl.cli.registration import command
-from kvctl.cli.render.faults import format_expiry
+from kvctl.cli.render.faults import fault_columns
 from kvctl.client.client import fetch_description
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.base import Engine
@@ -57,21 +57,6 @@ Hidden = Annotated[
     "`kvctl help game-day`.",
     Capability.HIDDEN_FAULTS,
 ]
-FAULT_COLUMNS: Columns = {
-    "ID": "id",
-    "KIND": "kind",
-    "LINKS": format_links,
-    "EFFECT": format_effect,
-    ">HITS": lambda fault: None if fault.hidden else fault.hits,
-    "ENDS": format_expiry,
-}
-_HEALED_COLUMNS: Columns = {
-    "HEALED": "id",
-    "KIND": "kind",
-    ">HITS": "hits",
-    "LINKS": format_links,
-    "EFFECT": format_effect,
-}
 
 
 @command("partition", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
@@ -303,7 +288,8 @@ def _inject(run: Invocation, selector: LinkSelector, options: FaultOptions) -> N
     document = InjectedDocument(
         **msgspec.structs.asdict(fault), told=injected.told, later=injected.later
     )
-    columns = {title: column for title, column in FAULT_COLUMNS.items() if title != ">HITS"}
+    columns = dict(fault_columns(run.engine.config.names))
+    del columns[">HITS"]
     if fault.hidden or not run.out.has_reader:
         columns = {"ID": "id"}
     run.out.action_result(document, Table.from_items([fault], columns))
@@ -336,7 +322,8 @@ def faults(
     if reveal:
         run.engine.reveal_faults()
     active = run.engine.faults()
-    run.out.result(FaultsDocument(active), Table.from_items(active, FAULT_COLUMNS), active)
+    table = Table.from_items(active, fault_columns(run.engine.config.names))
+    run.out.result(FaultsDocument(active), table, active)
     if not active:
         run.out.note_if_table("no active faults")
 
@@ -368,7 +355,8 @@ def heal(
             error.hint = _revival_hint(run.engine, fault) or hint
         raise
     document = HealedDocument(healed.faults, healed.later)
-    run.out.action_result(document, Table.from_items(healed, _HEALED_COLUMNS), document.healed)
+    table = Table.from_items(healed, _healed_columns(run.engine.config.names))
+    run.out.action_result(document, table, document.healed)
     if not healed:
         run.out.note_if_table("no active faults to heal")
     if healed.later:
@@ -379,6 +367,16 @@ def heal(
         )
     if not (fault or run.out.quiet) and (hint := _revival_hint(run.engine)):
         run.out.note(f"hint: {hint}")
+
+
+def _healed_columns(members: Collection[str]) -> Columns:
+    return {
+        "HEALED": "id",
+        "KIND": "kind",
+        ">HITS": "hits",
+        "LINKS": lambda fault: format_links(fault, members),
+        "EFFECT": format_effect,
+    }
 
 
 def _revival_hint(engine: Engine, node: str = "") -> str:

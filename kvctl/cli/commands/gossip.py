@@ -220,9 +220,10 @@ def explain_suspicion_causes(
     links = {*product(viewers, running), *product(running, viewers)}
     relevant = [fault for fault in faults if links.intersection(fault.links)]
     for fault in relevant:
+        named = format_links(fault, [node.id for node in status.nodes])
         yield (
             f"Fault {fault.id} affects the links between these nodes "
-            f"({format_effect(fault)}: {format_links(fault)}); run `kvctl heal {fault.id}` to "
+            f"({format_effect(fault)}: {named}); run `kvctl heal {fault.id}` to "
             "remove it."
         )
     if hidden := [fault.id for fault in faults if fault.hidden]:

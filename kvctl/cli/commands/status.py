@@ -190,7 +190,7 @@ def _show_notes(run: Invocation, result: ClusterCheck) -> None:
     if status.slow_motion:
         run.out.warn(SLOW_MOTION_NOTE, hint=HOW_TO_END)
     if status.in_force:
-        run.out.note(active_faults_note(status.in_force))
+        run.out.note(active_faults_note(status.in_force, [node.id for node in status.nodes]))
     if any(node.state == UP for node in status.nodes):  # Otherwise, the table says it all.
         for outage in status.unavailable or ():
             run.out.warn(describe_unavailable(outage))

@@ -240,7 +240,7 @@ def up(
         if requested.r or requested.w or requested.config:
             _note_stale_reads(run, report)
         if report.in_force:
-            run.out.note(active_faults_note(report.in_force))
+            run.out.note(active_faults_note(report.in_force, report.nodes))
         if redis:
             builtin = run.builtin()
             settings = REDIS.starting_settings(builtin.directory)

@@ -103,8 +103,9 @@ def heal(fault_id: str) -> Action:
         healed = engine.heal(fault_id)
         if not healed:
             return ActionResult("no active faults to heal")
+        members = engine.config.names
         described = "; ".join(
-            f"{fault.id} {fault.kind} {format_links(fault)} ({format_effect(fault)})"
+            f"{fault.id} {fault.kind} {format_links(fault, members)} ({format_effect(fault)})"
             for fault in healed
         )
         message = f"healed {pluralize(len(healed), 'fault')}: {described}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from rich.text import Text
 
@@ -14,13 +14,17 @@ from kvctl_node.protocol.link_fault import LinkFault
 FAULTS_SHOWN_MAX = 3
 
 
-def fault_lines(faults: Iterable[LinkFault], label: str) -> list[Text]:
+def fault_lines(faults: Iterable[LinkFault], members: Collection[str], label: str) -> list[Text]:
     """Describe the first few faults, one per line, each starting with `label`."""
-    lines = [Text.assemble((f"{label} {fault.id}", WARN), _details(fault)) for fault in faults]
+    lines = [
+        Text.assemble((f"{label} {fault.id}", WARN), _details(fault, members)) for fault in faults
+    ]
     if (others := len(lines) - FAULTS_SHOWN_MAX) > 1:
         lines[FAULTS_SHOWN_MAX:] = [Text(f"and {pluralize(others, 'more fault')}", DIM)]
     return lines
 
 
-def _details(fault: LinkFault) -> str:
-    return " (hidden)" if fault.hidden else f" ({format_effect(fault)}): {format_links(fault)}"
+def _details(fault: LinkFault, members: Collection[str]) -> str:
+    if fault.hidden:
+        return " (hidden)"
+    return f" ({format_effect(fault)}): {format_links(fault, members)}"

@@ -115,7 +115,8 @@ class LinkDialog(Dialog[Sequence[str]]):
         except StoreError as error:
             hint = self._shell.advice(error._advice)
             lines = [Text(error.message, BAD), *([Text(hint, DIM)] if hint else [])]
-        return [*lines, *fault_lines(self._view().faults.values(), "active:")]
+        view = self._view()
+        return [*lines, *fault_lines(view.faults.values(), view.nodes, "active:")]
 
     def update_content(self) -> None:
         """Show the command or its error, and the faults that are already active."""

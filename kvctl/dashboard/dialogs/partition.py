@@ -143,7 +143,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         self.pane.outages = {name: conditions[name] for name in view.silent}
         self.pane.active_cuts = view.assessment.links.cut
         cuts = (fault for fault in view.faults.values() if fault.cuts and fault.node_links)
-        active = fault_lines(cuts, f"{ALREADY_CUT} active:")
+        active = fault_lines(cuts, view.nodes, f"{ALREADY_CUT} active:")
         self.query_one("#preview", WrappedText).show(*active, *self._preview_lines(view))
 
     def _preview_lines(self, view: ClusterView) -> list[Text]:

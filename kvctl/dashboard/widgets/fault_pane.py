@@ -133,7 +133,7 @@ def _summarize_links(context: RenderContext, fault: LinkFault) -> str:
     requests = frozenset((CLIENT, name) for name in nodes)
     replies = frozenset((name, CLIENT) for name in nodes)
     patterns = {requests: "client>*", replies: "*>client", requests | replies: "client<>*"}
-    return patterns.get(frozenset(fault.links)) or format_links(fault)
+    return patterns.get(frozenset(fault.links)) or format_links(fault, nodes)
 
 
 def _format_sides(context: RenderContext, groups: tuple[frozenset[str], ...]) -> Text:

@@ -15,7 +15,7 @@ from operator import attrgetter
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.api import Cluster
 from kvctl.cli.commands.events import format_event
-from kvctl.cli.commands.faults import FAULT_COLUMNS
+from kvctl.cli.render.faults import fault_columns
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
 from kvctl.engine.operator_events import OPERATOR
@@ -111,7 +111,8 @@ def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
 def _faults(cluster: Cluster) -> Iterator[str]:
     nodes = cluster.status(probe=False).nodes
     yield from (f"{node.id} is {node.state}" for node in nodes if node.state != UP)
-    yield from ("  ".join(format_row(fault, FAULT_COLUMNS)) for fault in cluster.faults())
+    columns = fault_columns([node.id for node in nodes])
+    yield from ("  ".join(format_row(fault, columns)) for fault in cluster.faults())
 
 
 def format_request(pending: Pending) -> str:

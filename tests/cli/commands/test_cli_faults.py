@@ -36,6 +36,19 @@ def test_faults_abbreviates_links_and_describes_effects(
     assert effect == "loses 10%, delays 200ms±50ms, doubles 5%"
 
 
+@pytest.mark.parametrize("command", ["faults", "heal", "doctor"])
+def test_a_fault_on_all_links_is_named_so(kvctl: Command, command: str) -> None:
+    kvctl("link", "*<>*", "--delay", "60ms")
+    outcome = kvctl(command)
+    assert "all links" in outcome.text + outcome.stderr
+
+
+@pytest.mark.parametrize("links", ["n1<>n2,n1<>n3,n2<>n3", "*<>*,client<>n1"])
+def test_a_fault_on_fewer_or_other_links_lists_them(kvctl: Command, links: str) -> None:
+    kvctl("link", links, "--delay", "60ms")
+    assert "n1<>n2 n1<>n3" in kvctl("faults").text
+
+
 def test_faults_are_listed_with_their_hits(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Network, "faults", lambda self: (CUT,))
     assert kvctl("faults").text == "f3\tpartition\tn1<>n2 n1>n3\tcut\t7\twhen healed\n"

@@ -1,7 +1,7 @@
 """Tests that displayed lists put n2 before n10."""
 
 from kvctl.cli.render.siblings import format_clock
-from kvctl.engine.fault_text import format_links
+from kvctl.engine.fault_text import list_links
 from kvctl_node.protocol.link_fault import LinkFault
 
 
@@ -11,5 +11,5 @@ def test_a_clock_lists_its_nodes_in_natural_order() -> None:
 
 def test_a_fault_lists_its_links_and_nodes_in_natural_order() -> None:
     links = (("n10", "n2"), ("n10", "n3"), ("n2", "n10"), ("n2", "n4"))
-    assert format_links(LinkFault(id="f1", kind="link", links=links)) == "n2>n4 n2<>n10 n10>n3"
-    assert format_links(LinkFault(id="f2", kind="disk", links=(), nodes=("n10", "n2"))) == "n2 n10"
+    assert list_links(LinkFault(id="f1", kind="link", links=links)) == "n2>n4 n2<>n10 n10>n3"
+    assert list_links(LinkFault(id="f2", kind="disk", links=(), nodes=("n10", "n2"))) == "n2 n10"

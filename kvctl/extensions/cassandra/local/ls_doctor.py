@@ -5,7 +5,7 @@ This module implements `kvctl.engine.inventory.Inventory`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -52,6 +52,11 @@ def active_faults(path: Path) -> tuple[LinkFault, ...]:
         return ProxiedNetwork(LocalCluster(CassandraDirectory(path))).faults()
     except StoreError:
         return ()  # `diagnose` reports the error
+
+
+def node_names(path: Path) -> Sequence[str]:
+    """Return a cluster's members. Raises `StoreError` if its files are unreadable."""
+    return LocalCluster(CassandraDirectory(path)).config.names
 
 
 def diagnose(path: Path) -> Iterator[Diagnosis]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import permutations
+
 import pytest
 
 from kvctl.analysis.event_format import describe_events
 from kvctl.analysis.timeline.action_rows import action_rows
 from kvctl.analysis.timeline.interventions import find_actions, interventions
+from kvctl.analysis.timeline.roster import Roster
 from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from tests.unit.analysis.timeline.incidents import History, to_ms
 
@@ -41,6 +44,26 @@ def test_crashes_without_a_witness_are_dated_at_the_last_sign_of_life() -> None:
     assert rows(history) == [
         (2, "n1 crashed  (kvctl noticed 18s later)"),
         (10.001, "n2,n3 crashed  (last seen at this time; kvctl noticed 9s later)"),
+    ]
+
+
+def test_a_peer_that_was_stalled_does_not_date_a_crash() -> None:
+    history = History()
+    history.add("n1", 19, "peer_unreachable", peer="n2", reason="connection closed")
+    history.add("n1", 19, "was_stalled", stalled_ms=18_000)
+    notice(history, 20, n2=5)
+    assert rows(history) == [(5, "n2 crashed  (last seen at this time; kvctl noticed 15s later)")]
+
+
+def test_a_fault_on_all_links_keeps_its_name_when_it_is_healed() -> None:
+    history, members = History(), ("n1", "n2", "n3")
+    links = map(">".join, permutations(members, 2))
+    history.inject(OPERATOR, 1, "f1", "link", *links, delay_ms=60)
+    history.add(OPERATOR, 2, "fault_lifted", fault="f1", by="command")
+    actions = find_actions(history.events, Roster(members, history.events))
+    assert [row.text for row in action_rows(actions)] == [
+        "injected f1: all links slow  (delays 60ms)",
+        "healed f1: all links slow",
     ]
 
 
