@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView, StateChange
+from kvctl.analysis.event_format import of_type
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.interventions import Intervention, interventions
 from kvctl.dashboard.model.throughput_history import LEAD_IN_MS
 from kvctl.engine.operator_events import (
+    NodeCrashed,
     OperatorKilled,
     OperatorPaused,
     OperatorResumed,
@@ -52,7 +54,7 @@ def incident_marks(view: ClusterView, incidents: Iterable[Incident] = ()) -> lis
 
 
 def _is_explained(view: ClusterView, change: StateChange) -> bool:
-    """Return whether a recent action caused the change.
+    """Return whether a recent action or a recorded crash caused the change.
 
     An action cannot have caused it if another action reversed that one, and the node was then seen
     in the state that it has now left.
@@ -69,6 +71,11 @@ def _is_explained(view: ClusterView, change: StateChange) -> bool:
         default=0,
     )
     earliest_ms = max(reversed_ms, change.at_ms - DETECTION_MS)
+    if change.what == "exited" and any(  # kvctl can record a crash long after the exit.
+        crash.last_seen_ms <= change.at_ms and earliest_ms <= crash.at_ms
+        for crash in of_type(NodeCrashed, actions)
+    ):
+        return True
     causes = _CAUSES.get(change.what, ())
     return any(
         isinstance(event, causes) and earliest_ms <= event.at_ms <= change.at_ms

@@ -7,7 +7,7 @@ import pytest
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.model.incident_marks import incident_marks
-from kvctl.engine.operator_events import OperatorAction
+from kvctl.engine.operator_events import OPERATOR, NodeCrashed, OperatorAction
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     all_up,
     no_response,
@@ -24,10 +24,15 @@ def view_of(steps: str) -> ClusterView:
     observations: list[Observation] = [
         node_response("n1", to_ms(1) + delay_ms, requests={}) for delay_ms in (0, 500)
     ]
-    for second, step in enumerate(steps.split(), 2):
+    words = steps.split()
+    for second, step in enumerate(words, 2):
         if step in ("up", "dead"):
             poll = node_response if step == "up" else no_response
             observations.append(poll("n2", to_ms(second)))
+        elif step == "noticed":
+            last_seen_ms = to_ms(2 + max(i for i in range(second - 2) if words[i] == "up"))
+            stamp = {"at_ms": to_ms(second), "node": OPERATOR, "seq": second}
+            observations.append(NodeCrashed("n2", "", last_seen_ms, **stamp))
         else:
             observations.append(OperatorAction[step].event("n2", at_ms=to_ms(second), seq=second))
     return view_after(*all_up(), *observations)
@@ -46,6 +51,19 @@ def view_of(steps: str) -> ClusterView:
     ids=["crash", "unseen restart", "late poll", "later kill", "external start", "slow stop"],
 )
 def test_an_action_explains_only_its_own_effect(steps: str, labels: str) -> None:
+    assert ", ".join(mark.label for mark in incident_marks(view_of(steps))) == labels
+
+
+@pytest.mark.parametrize(
+    ("steps", "labels"),
+    [
+        ("up dead noticed", "crash n2"),
+        ("up noticed dead", "crash n2"),
+        ("up dead noticed START up dead", "crash n2, start n2, n2 exited"),
+        ("dead START up dead noticed", "n2 exited, start n2, crash n2"),
+    ],
+)
+def test_a_recorded_crash_is_marked_once(steps: str, labels: str) -> None:
     assert ", ".join(mark.label for mark in incident_marks(view_of(steps))) == labels
 
 
