@@ -281,6 +281,11 @@ def has_fallbacks(options: Options) -> bool:
     return has_spare_nodes and options.quorum.mode == "sloppy" and Kind.PLAIN in options.kinds
 
 
+def with_focus(name: str) -> Profile:
+    """Give every seed a focus, for a mutant that too few of the drawn ones would catch."""
+    return lambda options: draw_options(options.seed, [name])
+
+
 def has_focus(name: str) -> Callable[[Options], bool]:
     return lambda options: options.focus == name
 
@@ -410,7 +415,7 @@ CASES = [
     Case(released_bugs.one_replica_means_no_witness, {8}, needs=has_focus("restore")),
     Case(released_bugs.former_replica_clears_records, {8}, needs=has_focus("restore")),
     Case(paxos_mutants.recovery_chooses_by_revision, {29, 30, 38}, needs=has_focus("key-votes")),
-    Case(mutants.leaving_node_drops_undelivered_records, {15, 26}, needs=has_focus("handoff")),
+    Case(mutants.leaving_node_drops_undelivered_records, {15, 26}, profile=with_focus("handoff")),
     Case(
         released_bugs.rebuild_counts_a_source_that_skipped_the_range,
         {10, 24, 34},
