@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+import random
 import time
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
-from itertools import count
 
 from kvctl.client import Client, ClusterMap
 from kvctl.client.results import GetResult, PutResult
@@ -135,12 +134,11 @@ class KvctlTarget(Target):
         self.readers = self.nodes
         self.guarantees = frozenset(Guarantee) if linearizable else config_guarantees(config)
         self._temporary_nodes = TemporaryNodes(cluster.members())
-        self._sides = ClientSides(self.nodes)
-        self._client_numbers = count()
+        self._sides = ClientSides(self.nodes, random.Random())
 
     def open_store(self) -> Store:
-        via = partial(self._sides.coordinator, next(self._client_numbers))
-        return KvctlStore(self._cluster.connect(timeout_s=REQUEST_TIMEOUT_S), via)
+        client = self._cluster.connect(timeout_s=REQUEST_TIMEOUT_S)
+        return KvctlStore(client, self._sides.coordinator)
 
     def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         if fault.kind is FaultKind.TOPOLOGY:

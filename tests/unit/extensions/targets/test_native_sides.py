@@ -1,8 +1,8 @@
-"""A check keeps some of its clients on each side of a partition."""
+"""A check sends some of its requests to each side of a partition."""
 
 from __future__ import annotations
 
-from collections import Counter
+import random
 
 import pytest
 
@@ -21,25 +21,25 @@ def inject(sides, fault):
 
 
 def placement(sides):
-    return Counter(sides.coordinator(client) for client in range(18))
+    return {sides.coordinator() for _ in range(200)}
 
 
-def test_clients_are_spread_over_both_sides_until_the_heal():
-    sides = ClientSides(NODES)
+def test_requests_are_spread_over_both_sides_until_the_heal():
+    sides = ClientSides(NODES, random.Random(0))
     lifecycle = inject(sides, PARTITION)
-    assert placement(sides) == {"n1": 3, "n2": 3, "n3": 2, "n4": 2, "n5": 2, None: 6}
+    assert placement(sides) == {*NODES, None}
     assert next(lifecycle) == 7
-    assert placement(sides) == {None: 18}
+    assert placement(sides) == {None}
 
 
 def test_no_client_is_placed_on_a_node_that_is_down():
-    sides = ClientSides(NODES)
+    sides = ClientSides(NODES, random.Random(0))
     kill = inject(sides, PlannedFault(2, FaultKind.KILL, 0, 1, ("n1", "n2", "n3")))
-    assert placement(sides) == {None: 18}
+    assert placement(sides) == {None}
     partition = inject(sides, PARTITION)
-    assert placement(sides) == {"n4": 3, "n5": 3, None: 12}
+    assert placement(sides) == {"n4", "n5", None}
     next(kill)
-    assert placement(sides).keys() == {*NODES, None}
+    assert placement(sides) == {*NODES, None}
     next(partition)
 
 
@@ -48,7 +48,7 @@ def test_a_partition_that_could_not_be_injected_places_no_client():
         raise UnavailableError("no node responded")
         yield
 
-    sides = ClientSides(NODES)
+    sides = ClientSides(NODES, random.Random(0))
     with pytest.raises(UnavailableError):
         next(sides.track(PARTITION, fail()))
-    assert placement(sides) == {None: 18}
+    assert placement(sides) == {None}
