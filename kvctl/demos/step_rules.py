@@ -120,6 +120,8 @@ def _check_selectable(selector: str, step: Step, arguments: list[str]) -> None:
         remedy = "pass -o json"
         if arguments[0] in RECORDED_COMMANDS and not step.extract:
             remedy = "set `check_json = true`"
+        elif runs_program(arguments):
+            remedy = "define the field with `extract`"
         raise ConfigError(
             f"cannot select {selector!r} from text output",
             hint=f"{remedy}, or select one of: {', '.join(fields)}",

@@ -156,6 +156,7 @@ def test_a_step_that_may_pass_is_accepted(check, fields: str) -> None:
         ("run = 'kvctl d$x'\nexit = 2", "expected a command name"),
         ("run = 'kvctl where k'\nlet = { y = 'primaries[0]' }", "set `check_json = true`"),
         ("run = 'kvctl ls'\ncheck = [{ claim = 'c', value = '[0]', equals = 1 }]", "pass -o json"),
+        ("run = 'kvctl exec -- kvctl get k -o json'\nlet = { y = 'found' }", "with `extract`"),
         ("run = 'kvctl get k'\ncheck = [{ value = 'exit', equals = 1 }]", "required field `claim`"),
         ("run = 'kvctl get k'\ncheck = ['exit']", "in `check[0]`"),
         ("run = 'kvctl load'\ninput = { count = 'x', line = '' }", "in `input.count`"),
