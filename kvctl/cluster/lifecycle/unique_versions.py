@@ -24,6 +24,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.inspector import Inspector
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.repair_progress import INDICATOR_DELAY_S
 from kvctl.processes.polling import poll
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, merge_objects
 from kvctl_node.causality.expiry import without_expired
@@ -66,7 +67,12 @@ class VersionSearch:
                 stack.enter_context(closing(self._read(name))) for name in (*discarded, *remaining)
             ]
             nodes = stack.enter_context(AdminClient(self._state.directory, self._state.config))
-            for _, copies in groupby(heapq.merge(*streams), attrgetter("position")):
+            show = stack.enter_context(self._state.caller.progress(INDICATOR_DELAY_S))
+            shown = None
+            for (partition, _), copies in groupby(heapq.merge(*streams), attrgetter("position")):
+                if partition != shown:
+                    shown = partition
+                    show("checking for last copies", partition / self._state.config.partitions)
                 lost: list[Copy] = []
                 kept: list[Copy] = []
                 for copy in copies:

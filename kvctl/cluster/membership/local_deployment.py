@@ -95,7 +95,7 @@ class LocalDeployment(Deployment):
     def has_last_copies(self, names: Sequence[str]) -> bool | None:
         if is_temporary_home(self._directory.home):  # A test or a demo may lose data on purpose.
             return None
-        return has_last_copies(LockedState(self._directory, self.config), names)
+        return has_last_copies(LockedState(self._directory, self.config, self._caller), names)
 
     def record_history(self, step: Step) -> None:
         History(self._directory, self._caller.warn).record(step)

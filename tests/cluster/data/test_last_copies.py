@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
+from contextlib import nullcontext
 
 import pytest
 
@@ -169,6 +170,21 @@ def test_disks_that_are_merely_behind_need_no_force(monkeypatch: pytest.MonkeyPa
         assert not needs_force("put old 1 -w all", "put gone 1 -w all", "kill n1 n2")
         assert not needs_force("put old 2", "put new 1", "del gone")
         assert not needs_force("wipe n1 n2 --no-wait")
+
+
+@pytest.mark.ci
+def test_the_comparison_of_the_disks_reports_its_progress() -> None:
+    shown: list[float] = []
+    caller = Caller(progress=lambda _: nullcontext(lambda _, fraction: shown.append(fraction)))
+    with kvctl.Cluster(nodes=3) as cluster:
+        make_persistent(cluster)
+        client = cluster.client()
+        for number in range(100):
+            client.put(f"k{number}", "v", w="all")
+        cluster.kill("n3")
+        Members(cluster.directory, caller).cost(MembershipChange(leaving=("n3",), gives_up=True))
+    assert shown == sorted(set(shown))
+    assert 0 <= shown[0] < 0.1 and 0.9 < shown[-1] < 1
 
 
 @pytest.mark.ci
