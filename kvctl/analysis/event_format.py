@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median_low
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -185,33 +185,46 @@ def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
     return next((event for kind in _STATES for event in of_type(kind, group)), group[0])
 
 
+class Sentence(NamedTuple):
+    """A description of events, with an optional note such as who reported them."""
+
+    text: str
+    note: str = ""
+
+    def __str__(self) -> str:
+        """Return a line that is safe to print on a terminal."""
+        return escape_unprintable(f"{self.text}  ({self.note})" if self.note else self.text)
+
+
 def describe_events(group: Sequence[NodeEvent]) -> str:
     """Describe a group of related events in one sentence that is safe to print on a terminal."""
-    return escape_unprintable(_describe_group(group))
+    return str(group_sentence(group))
 
 
-def _describe_group(group: Sequence[NodeEvent]) -> str:
+def group_sentence(group: Sequence[NodeEvent]) -> Sentence:
+    """Like `describe_events`, but keep the note apart."""
     last = group[-1]
     if isinstance(last, ActionEvent):
-        note = "  (--for expired)" if last.scheduled else ""
-        return f"operator {last.action.past_tense} {format_members(group)}{note}"
+        note = "--for expired" if last.scheduled else ""
+        return Sentence(f"operator {last.action.past_tense} {format_members(group)}", note)
     if len(group) > 1 and liveness_subject(last):
         return _describe_liveness_change(group)
     if len(group) > 1 and isinstance(last, _Counted):
-        return _describe_event(total_event(group))
+        return Sentence(_describe_event(total_event(group)))
     if len(group) > 1 and isinstance(last, ReadRepaired):
-        return _describe_read_repairs(group)
+        return Sentence(_describe_read_repairs(group))
     if isinstance(last, WasStalled) and (len(group) > 1 or blames_disk(last)):
         return _describe_stalls(of_type(WasStalled, group))
     if isinstance(last, NodeStarted):
-        return _describe_event(replace(last, node=format_names({event.node for event in group})))
+        started = format_names({event.node for event in group})
+        return Sentence(_describe_event(replace(last, node=started)))
     sentence = _describe_event(last)
     keys = {event.key for event in of_type(KeyEvent, group)}
     if len(keys) > 1:
-        return f"{sentence} and {pluralize(len(keys) - 1, 'other key')}"
+        return Sentence(f"{sentence} and {pluralize(len(keys) - 1, 'other key')}")
     if nodes := {event.node for event in group} - {last.node}:
-        return f"{sentence}  (also {format_names(nodes)})"
-    return f"{sentence}  ({len(group)} events)" if len(group) > 1 else sentence
+        return Sentence(sentence, f"also {format_names(nodes)}")
+    return Sentence(sentence, f"{len(group)} events" if len(group) > 1 else "")
 
 
 def format_members(group: Sequence[NodeEvent]) -> str:
@@ -225,13 +238,13 @@ def _describe_read_repairs(group: Sequence[NodeEvent]) -> str:
     return f"{format_names({event.node for event in group})} started read repairs of {subject}"
 
 
-def _describe_stalls(group: Sequence[WasStalled]) -> str:
+def _describe_stalls(group: Sequence[WasStalled]) -> Sentence:
     node, count = group[0].node, len(group)
     if commits_ms := [event.commit_ms or 0 for event in group if blames_disk(event)]:
         commit = format_duration(median_low(commits_ms) / 1000)
-        return f"{node} has a slow disk: commits take {commit}  ({pluralize(count, 'stall')})"
-    longest_ms = max(event.stalled_ms for event in group)
-    return f"{node} was stalled {count} times, for up to {format_duration(longest_ms / 1000)}"
+        return Sentence(f"{node} has a slow disk: commits take {commit}", pluralize(count, "stall"))
+    longest = format_duration(max(event.stalled_ms for event in group) / 1000)
+    return Sentence(f"{node} was stalled {count} times, for up to {longest}")
 
 
 def blames_disk(stall: WasStalled) -> bool:
@@ -289,14 +302,16 @@ def liveness_state(group: Sequence[NodeEvent]) -> str:
     return "unreachable" if event.kind in OUTAGE_KINDS else "heard from again, but not yet up"
 
 
-def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
+def _describe_liveness_change(group: Sequence[NodeEvent]) -> Sentence:
     """Summarize several reports. Only the nodes that have reached the state count as reporters."""
     members, kind = set(map(liveness_subject, group)), type(described_event(group))
     reporters = {event.node for event in group if type(event) is kind or kind not in _STATES}
     state, reason = liveness_state(group), outage_reason(group)
     summary = f"{state}: {reason}" if reason else state
     verb = "is" if len(members) == 1 else "are"
-    return f"{format_names(members)} {verb} {summary}  (reported by {format_names(reporters)})"
+    return Sentence(
+        f"{format_names(members)} {verb} {summary}", f"reported by {format_names(reporters)}"
+    )
 
 
 def _describe_event(event: NodeEvent) -> str:

@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from kvctl.analysis.event_format import format_event
+from kvctl.analysis.event_format import Sentence, format_event
 from kvctl.analysis.happened_before import event_key, find_causes
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.text.durations import format_duration
@@ -69,15 +69,14 @@ class TimelineRow(NamedTuple):
         return self.verdict_kind or self.anchor.kind
 
     @classmethod
-    def of_events(cls, text: str, events: Sequence[NodeEvent]) -> TimelineRow:
+    def of_events(cls, sentence: Sentence, events: Sequence[NodeEvent]) -> TimelineRow:
         """Return a row for the period of `events`. Its text states a period of a second or more."""
         times_ms = [event.at_ms for event in events]
         at_ms, until_ms = min(times_ms), max(times_ms)
         if until_ms - at_ms >= 1000:
             within = f"within {format_duration(round((until_ms - at_ms) / 1000))}"
-            has_note = text.endswith(")") and "  (" in text
-            text = f"{text[:-1]} {within})" if has_note else f"{text}  ({within})"
-        return cls(at_ms, text, events, events[0], until_ms=until_ms)
+            sentence = sentence._replace(note=f"{sentence.note} {within}".lstrip())
+        return cls(at_ms, str(sentence), events, events[0], until_ms=until_ms)
 
 
 class ClientRow(NamedTuple):

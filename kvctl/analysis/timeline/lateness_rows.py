@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.diagrams.space_time import TimelineRow
-from kvctl.analysis.event_format import EXIT_REASONS
+from kvctl.analysis.event_format import EXIT_REASONS, Sentence
 from kvctl.engine.operator_events import (
     ActionEvent,
     NodeCrashed,
@@ -212,7 +212,7 @@ def _is_close(first_ms: int, second_ms: int) -> bool:
 def _verdict_row(
     verdict: str, source: str, evidence: Sequence[NodeEvent], node: str = ""
 ) -> TimelineRow:
-    row = _row("peer_late", verdict + source, evidence, node)
+    row = _row("peer_late", Sentence(verdict, source), evidence, node)
     return row._replace(finding=escape_unprintable(verdict))
 
 
@@ -224,7 +224,9 @@ def _recovery_row(
     node = subjects[0][0] if len(subjects[0]) == 1 else ""
     state = "no longer late" if reports else "no longer reported late"
     evidence = reports or _involving(burst, subjects)
-    return _row("peer_prompt", f"{text} {state}{_reporters(reports, node)}", evidence, node)
+    return _row(
+        "peer_prompt", Sentence(f"{text} {state}", _reporters(reports, node)), evidence, node
+    )
 
 
 def _reports(
@@ -248,9 +250,9 @@ def _involving(burst: Sequence[NodeEvent], subjects: Collection[Subject]) -> Seq
 def _reporters(reports: Sequence[NodeEvent], node: str = "") -> str:
     """Return a note on who made the reports. The late `node` counts only if no peer did."""
     reporters = {event.node for event in reports}
-    return f"  (reported by {format_names(reporters - {node} or reporters)})" if reports else ""
+    return f"reported by {format_names(reporters - {node} or reporters)}" if reports else ""
 
 
-def _row(kind: str, text: str, evidence: Sequence[NodeEvent], node: str) -> TimelineRow:
-    row = TimelineRow.of_events(escape_unprintable(text), evidence)
+def _row(kind: str, sentence: Sentence, evidence: Sequence[NodeEvent], node: str) -> TimelineRow:
+    row = TimelineRow.of_events(sentence, evidence)
     return row._replace(subject=node, verdict_kind=kind)

@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from kvctl.analysis.diagrams.space_time import TimelineRow
 from kvctl.analysis.event_format import (
     OUTAGE_KINDS,
-    describe_events,
+    Sentence,
     described_event,
     group_events,
+    group_sentence,
     liveness_state,
     liveness_subject,
     of_type,
@@ -25,7 +26,6 @@ from kvctl.analysis.event_format import (
 )
 from kvctl.analysis.happened_before import EventKey, event_key
 from kvctl.analysis.timeline.failure_periods import PERIOD_GAP_MAX_MS
-from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.event_text import describe_action
@@ -85,9 +85,9 @@ def _flapping_row(member: str, changes: Sequence[Sequence[NodeEvent]]) -> Timeli
     text = f"{member} was suspected {len(outages)} more times"
     if verdicts := sum(any(isinstance(item, MemberDown) for item in group) for group in outages):
         text += f", and marked down {pluralize(verdicts, 'time')}"
-    text += f"  (reported by {format_names({item.node for group in outages for item in group})})"
+    reporters = format_names({item.node for group in outages for item in group})
     events = [event for group in changes for event in group]
-    return TimelineRow.of_events(escape_unprintable(text), events)
+    return TimelineRow.of_events(Sentence(text, f"reported by {reporters}"), events)
 
 
 def _merge_subjects(
@@ -122,7 +122,7 @@ def _merge_subjects(
 def plain_row(group: Sequence[NodeEvent]) -> TimelineRow:
     """Return the row for one event, or for related events that need no special wording."""
     anchor = described_event(group) if liveness_subject(group[0]) else group[0]
-    return TimelineRow.of_events(describe_events(group), group)._replace(anchor=anchor)
+    return TimelineRow.of_events(group_sentence(group), group)._replace(anchor=anchor)
 
 
 def _row(group: Sequence[NodeEvent], finals: Collection[EventKey]) -> TimelineRow:
@@ -131,15 +131,15 @@ def _row(group: Sequence[NodeEvent], finals: Collection[EventKey]) -> TimelineRo
     if event_key(group[-1]) in finals:
         hints = pluralize(sum(event.count for event in of_type(HintEvent, group)), "hint")
         targets = format_names({event.subject for event in group})
-        text = escape_unprintable(f"{targets} caught up on {hints} from {nodes}")
+        text = f"{targets} caught up on {hints} from {nodes}"
     elif isinstance(group[0], HintStored):
         action = describe_action(total_event(group), with_queue=False)
-        text = escape_unprintable(f"{nodes} {action}")
+        text = f"{nodes} {action}"
     elif isinstance(group[0], CopiesBroughtHome):
-        text = escape_unprintable(f"{nodes} handed off records to their primary replicas")
+        text = f"{nodes} handed off records to their primary replicas"
     else:
         return plain_row(group)
-    return TimelineRow.of_events(text, group)
+    return TimelineRow.of_events(Sentence(text), group)
 
 
 def final_deliveries(events: Sequence[NodeEvent]) -> set[EventKey]:
