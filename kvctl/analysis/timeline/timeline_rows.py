@@ -18,7 +18,7 @@ These invariants hold however the faults overlap:
 
 from __future__ import annotations
 
-from bisect import bisect_right, insort_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from operator import attrgetter
@@ -70,7 +70,7 @@ def timeline_rows(
     for _, phase in sorted(phases.items()):
         logged += reaction_rows(list(filter(_is_reaction, phase)), finals)
         logged += lateness.rows(phase)
-    timed = [*action_rows(actions), *_attempt_rows(events, now_ms)]
+    timed = sorted((*action_rows(actions), *_attempt_rows(events, now_ms)), key=attrgetter("at_ms"))
     shown = {event_key(event) for row in (*logged, *timed) for event in row.events}
     logged += [
         plain_row([event])._replace(is_minor=True)
@@ -79,8 +79,11 @@ def timeline_rows(
     ]
     positions = {event_key(event): index for index, event in enumerate(events)}
     rows: list[TimelineEntry] = [*sorted(logged, key=lambda row: positions[event_key(row.anchor)])]
-    for row in reversed(timed):  # Among rows with the same time, the last one inserted comes first.
-        insort_left(rows, row, key=attrgetter("at_ms"))
+    # Causal order can differ from time order, so each row is kept ahead of the one after it.
+    position = len(rows)
+    for row in reversed(timed):
+        position = bisect_left(rows, row.at_ms, hi=position, key=attrgetter("at_ms"))
+        rows.insert(position, row)
     for outage in reversed(list(client_rows(runs, now_ms))):
         rows.insert(_client_position(rows, outage, actions), outage)
     return rows

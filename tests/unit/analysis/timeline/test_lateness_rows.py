@@ -69,6 +69,11 @@ def test_a_node_that_hangs_has_no_vote_on_who_is_late() -> None:
     assert after == (9, "n1 is late: n2, n3 measure a round trip of 1.43s")
 
 
+def test_a_recovery_is_dated_at_the_first_prompt_report() -> None:
+    reports = Reports().late(1, AROUND_N2).late(29, "n1>n2", 900).prompt(30, AROUND_N2)
+    assert reports.rows()[-1] == (30, "n2 is no longer late  (reported by n1,n3)")
+
+
 def test_a_verdict_that_a_removal_changes_is_not_a_second_removal() -> None:
     reports = Reports().late(1, AROUND_N2)
     reports.act(OperatorAction.REMOVE, 9, "n2")

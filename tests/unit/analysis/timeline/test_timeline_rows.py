@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import product
+from itertools import permutations, product
 
 import pytest
 
@@ -100,6 +100,16 @@ def test_repeated_stalls_share_a_row_that_names_a_reported_disk(
         (4, "n1 was stalled for 2600 ms"),
         (60, "n2 was stalled for 9000 ms"),
     ]
+
+
+@pytest.mark.parametrize("times_s", list(permutations((1, 4, 6, 9))))
+def test_actions_stay_in_order_if_a_nodes_timestamps_are_not(times_s: tuple[int, ...]) -> None:
+    history = History()
+    for at_s in times_s:
+        history.add("n1", at_s, "peer_prompt", peer="n2", round_trip_ms=3)
+    for at_s, name in ((2, "n3"), (3, "n4"), (5, "n5"), (7, "n6")):
+        history.act(OperatorAction.KILL, at_s, name)
+    assert [at_s for at_s, _ in rows(history)] == [2, 3, 5, 7]
 
 
 def test_a_second_pause_keeps_its_own_rows() -> None:
