@@ -144,6 +144,7 @@ def test_a_step_that_may_pass_is_accepted(check, fields: str) -> None:
     ("fields", "words"),
     [
         ("sya = 'Hello.'", "did you mean `say`?"),
+        ("run = 'kvctl ls'\ntimout = 'soon'", "did you mean `timeout`?"),
         ("say = '$y'", "use one of: k, scenario_dir, x"),
         ("run = 'kvctl set add $x'", "missing argument"),
         ("run = 'kvctl get $x -r many'", "positive integer"),
