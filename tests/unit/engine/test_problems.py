@@ -80,3 +80,9 @@ def test_the_sentences_of_an_old_recording_become_problems() -> None:
         (Severity.MINOR, "using TCP"),
         (Severity.WARNING, "the cluster is split"),
     ]
+
+
+def test_a_problem_is_displayed_with_its_remedy_only_if_that_can_be_followed() -> None:
+    problem = ProblemKind.DIRECTORY_MISSING("n1")
+    assert "`kvctl -c stage start n1`" in ShellCommands("stage").describe([problem])
+    assert ShellCommands(None).describe([problem]) == problem.summary
