@@ -32,7 +32,7 @@ def test_events_are_listed_per_line_in_tables_and_joined_in_other_formats(
     kvctl: Command,
 ) -> None:
     step = "put cart apples --via n1"
-    events = ["n1 stored cart = apples", "n1 sent the write for cart to n2 and n3"]
+    events = ["n1 sent the write for cart to n2 and n3", "n1 stored cart = apples"]
     table = kvctl("lab", "-o", "table", stdin=step.encode()).text
     assert table.splitlines()[:3] == [step, *(f"    {event}" for event in events)]
     summary = "; ".join(events)

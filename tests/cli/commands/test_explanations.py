@@ -166,7 +166,7 @@ def test_the_cause_of_a_suspicion_is_a_process_or_a_fault(state: str, cause: str
     [
         (2, 2, "strict", "(2+2 > 3), so read and write quorums share at least 1 replica "),
         (3, 3, "strict", "at least 3 replicas and a read sees the latest acknowledged write."),
-        (2, 2, "sloppy", "can still miss a write that a fallback node accepted"),
+        (2, 2, "sloppy", "whenever the client can reach a quorum of primary replicas"),
         (1, 2, "strict", "(1+2 <= 3), so read and write quorums do not always overlap"),
         (2, 1, "strict", "(2+1 <= 3), so read and write quorums do not always overlap"),
     ],

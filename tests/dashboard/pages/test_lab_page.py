@@ -73,8 +73,8 @@ def test_keys_take_steps_on_every_page_and_can_be_undone() -> None:
         await lab.type("cart apples")
         assert step_lines(lab) == [
             "> put cart apples",
-            "  n3 stored cart = apples",
             "  n3 sent the write for cart to n1 and n2",
+            "  n3 stored cart = apples",
         ]
         await lab.press("d")
         steps = ["put cart apples", "deliver n3>n1 put cart"]
