@@ -194,15 +194,6 @@ class ClientRun(msgspec.Struct, frozen=True):
             if earlier.at_ms < later.began_ms
         ]
 
-    @property
-    def measured_spans(self) -> list[Span]:
-        """The parts of the workload between the `gaps`."""
-        if not self.samples:
-            return []
-        gaps = self.gaps
-        starts = [self.samples[0].began_ms, *(gap.ended_ms for gap in gaps)]
-        return list(map(Span, starts, [*(gap.began_ms for gap in gaps), self.samples[-1].at_ms]))
-
 
 class StateChange(NamedTuple):
     """A fault or a recovery that was observed directly, whether or not an event reports it."""
