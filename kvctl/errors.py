@@ -89,8 +89,15 @@ class ClusterUnreachableError(KvctlError):
     kind = "unreachable"
     exit_code = ExitCode.UNREACHABLE
 
-    def __init__(self, message: str, hint: Hint = "", *, nodes: Iterable[str] = ()) -> None:
-        super().__init__(message, hint)
+    def __init__(
+        self,
+        message: str,
+        hint: Hint = "",
+        *,
+        rejected: str | None = None,
+        nodes: Iterable[str] = (),
+    ) -> None:
+        super().__init__(message, hint, rejected=rejected)
         self._nodes = tuple(nodes)  # those that did not respond, if only they could have served
 
 
