@@ -322,7 +322,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "redis": "Start a gateway for Redis clients such as redis-cli and redis-py.",
                 "http": "Start a gateway for HTTP clients such as curl.",
                 "off": "Stop the gateways and leave the cluster running.",
-                "status": "Show the state and port of the gateways.",
+                "status": "Show the state, port and refused connections of the gateways.",
             },
             harmless_subcommands=("status",),
         ),

@@ -209,7 +209,7 @@ def status(
     run: Invocation,
     gateway: Annotated[GatewayName | None, "GATEWAY", "Gateway to show (default: both)."] = None,
 ) -> ExitCode:
-    """Show the state and port of the gateways, and the connections that they have refused.
+    """Show the state, port and refused connections of the gateways.
 
     Exits with code 1 if the named gateway is not serving requests. Without a name, exits with code
     1 if no gateway is enabled or an enabled one is not serving requests.

@@ -12,6 +12,8 @@ from kvctl.engine import registry
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import Healed
+from kvctl.engine.up_config import new_config
+from kvctl.engine.up_options import UpOptions
 from kvctl.paths import cluster_directory
 from kvctl_node.config import ClusterConfig
 
@@ -31,7 +33,7 @@ class FaultsOnly(Engine):
 
     @property
     def config(self) -> ClusterConfig:
-        raise AssertionError("no command in these tests needs the configuration")
+        return new_config("test", UpOptions())[0]
 
     def heal(self, fault_id: str = "") -> Healed:
         CALLS.append(f"heal {self.name}")

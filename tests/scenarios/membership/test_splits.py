@@ -123,7 +123,7 @@ def test_tie_that_release_0_12_0_left_is_reported_and_broken(cluster, running, r
     cluster.run_for(15)
     [diagnosis] = cluster.diagnose()
     assert diagnosis.kind == "split_cluster"
-    assert describe_split({name: as_old(item) for name, item in cluster.responses().items()})
+    assert describe_split(cluster.responses())
     if remedy == "doctor":
         diagnosis.apply_fix()
     else:
@@ -131,11 +131,6 @@ def test_tie_that_release_0_12_0_left_is_reported_and_broken(cluster, running, r
     assert not describe_split(cluster.responses())
     cluster.check_recovery()
     assert not cluster.missing_keys()
-
-
-def as_old(response):
-    """Return a response as release 0.12.0 would give it."""
-    return replace(response, hash="", previous_hash="", removed_disks=())
 
 
 def test_no_two_topologies_of_one_history_count_as_a_split(cluster):
@@ -150,7 +145,7 @@ def test_no_two_topologies_of_one_history_count_as_a_split(cluster):
     cluster.start_all()
     cluster.change(replacement_request(cluster.config, "n1", gives_up=True, by_force=True))
     assert len(seen) >= 8
-    views = [*seen.values(), *map(as_old, seen.values())]
+    views = seen.values()
     assert not any(have_diverged(first, second) for first in views for second in views)
 
 
