@@ -224,8 +224,9 @@ def _proves_responsive(connection: Connection, pending: Pending, reply: ClientRe
     """Return whether a response to `pending` shows that the node serves data requests in time.
 
     The reads of `slow_nodes` are left out. They never time out, so a response can be very late.
+    So are the questions of `primary_search`, which a node with a slow disk also answers.
     """
-    if type(pending) is PendingRead:
+    if type(pending) is PendingRead or (pending.needs_primaries and not pending.key):
         return False
     if type(reply) is Failed:
         # Only a health check is meant to arrive after its deadline.

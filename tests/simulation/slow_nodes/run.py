@@ -63,6 +63,7 @@ class _NoDetector:
     """A `SlowNodeDetector` that never finds anything."""
 
     is_measuring = False
+    running_since = 0.0
 
     def on_sweep(self, *_: object) -> None:
         pass
