@@ -19,7 +19,7 @@ from textual.app import ComposeResult, SystemCommand
 from textual.binding import BindingType
 from textual.containers import Vertical
 from textual.dom import DOMNode
-from textual.events import Event, Paste
+from textual.events import Event, MouseEvent, Paste
 from textual.screen import ModalScreen, Screen
 from textual.widgets import ContentSwitcher
 
@@ -277,6 +277,8 @@ class KvctlApp(TerminalApp):
 
     async def on_event(self, event: Event) -> None:
         """Pass keyboard input through the queue that keeps it in order."""
+        if isinstance(event, MouseEvent) and not self.screen_stack:
+            return  # It was still queued when the application closed its screens.
         if not self._keys.offer(event):
             await super().on_event(event)
 

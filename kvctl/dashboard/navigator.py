@@ -59,9 +59,12 @@ class Navigator:
         return type(self._first_page) if name == self._first_page.NAME else self._page_class(name)
 
     async def finish_loading(self) -> None:
-        """Mount the remaining pages and the prompt, unless they are already mounted."""
+        """Mount the remaining pages and the prompt, unless they are already mounted.
+
+        Do nothing once the application is exiting, because Textual then refuses to mount widgets.
+        """
         async with self._loading:
-            if self._is_fully_loaded:
+            if self._is_fully_loaded or not self.page.is_attached:
                 return
             others = [name for name in self.names if name != self.page.NAME]
             pages = [self.page_class(name)() for name in others]

@@ -7,6 +7,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from textual.events import MouseDown
 
 from kvctl.dashboard import defects
 from kvctl.dashboard.app import KvctlApp
@@ -185,3 +186,16 @@ def test_a_lab_step_that_a_bug_interrupts_has_no_effect() -> None:
     with mock.patch.object(SteppedCluster, "run_for", bug), pytest.raises(RuntimeError):
         run.take("crash n1")
     assert "n1" in run.cluster.running()
+
+
+def test_quitting_during_startup_is_not_a_defect() -> None:
+    app = LabApp(Run(None, []), paints_per_s=0)
+
+    async def quit_before_the_pages_are_loaded() -> None:
+        async with app.run_test():
+            app.exit()
+            await app.navigator.finish_loading()
+        await app.on_event(MouseDown(None, 1, 1, 0, 0, 1, False, False, False))
+
+    asyncio.run(quit_before_the_pages_are_loaded())
+    assert app.return_code == 0
