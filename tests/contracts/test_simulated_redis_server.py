@@ -21,6 +21,8 @@ from tests.support.queue_programs import QUEUES, process_orders
 pytestmark = [
     pytest.mark.long,
     pytest.mark.filterwarnings("ignore:You're running the worker with"),
+    # A simulated crash can end arq between creating a coroutine and starting it.
+    pytest.mark.filterwarnings("ignore:coroutine .* was never awaited:RuntimeWarning"),
     pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed"),
 ]
 

@@ -136,7 +136,7 @@ def test_leaving_the_dashboard_stops_the_program_and_heals(
     arguments = ("run", str(path), "-c", three_nodes.name, "--dashboard")
     home = {"KVCTL_HOME": str(three_nodes.home)}
     with Terminal(arguments, columns=80, rows=24, environment=home) as terminal:
-        terminal.until(lambda text: "step 1" in text and (tmp_path / "ready").exists())
+        terminal.until(lambda text: "running..." in text and (tmp_path / "ready").exists())
         if how == "q":
             terminal.press("q")
             terminal.until(lambda text: "Quit anyway?" in text)

@@ -69,6 +69,10 @@ class FakeEngine(CassandraEngine):
         self._cluster = cluster
         self.kill, self.start, self.heal = cluster.kill, cluster.start, cluster.heal
 
+    @property
+    def config(self) -> Any:
+        return self._cluster.config
+
     def connect(self, **options: Any) -> Any:
         return self._cluster.connect()
 

@@ -43,7 +43,7 @@ def test_thirty_nodes_fit_every_screen_size() -> None:
         await dashboard.press("tab", "end")
         assert any("│n30 " in line for line in dashboard.lines), "the last row can be reached"
         await dashboard.press("6")
-        assert headings in dashboard.lines[2]
+        assert headings in dashboard.text and "OBSERVER" not in dashboard.text
         await dashboard.press("1", "X", "tab", "b")
         assert any(line.count("╳") == 14 for line in dashboard.lines), "rows must not wrap"
         await dashboard.press(*["up"] * 3)
