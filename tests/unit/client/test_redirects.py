@@ -134,6 +134,8 @@ def rejection(**fields: object) -> Failed:
         ({}, rejection(cause=FailureCause.DEADLINE_EXCEEDED), False),
         ({"key": b""}, rejection(cause=FailureCause.DEADLINE_EXCEEDED), True),  # a health check
         ({"key": b""}, rejection(redirect=True), False),
+        ({"key": b"", "needs_primaries": True}, rejection(), False),  # a search for primaries
+        ({"needs_primaries": True}, rejection(), True),
         ({"is_data_request": False}, rejection(), False),
         ({"abandoned_nodes": ("n1",)}, rejection(), False),
     ],
@@ -141,7 +143,6 @@ def rejection(**fields: object) -> Failed:
 def test_only_a_timely_response_to_a_data_request_ends_a_nodes_silence(
     request_fields: dict[str, object], reply: ClientReply, proves: bool
 ) -> None:
-    pending = SimpleNamespace(
-        **{"key": b"k", "is_data_request": True, "abandoned_nodes": ()} | request_fields
-    )
+    usual = {"key": b"k", "is_data_request": True, "abandoned_nodes": (), "needs_primaries": False}
+    pending = SimpleNamespace(**usual | request_fields)
     assert _proves_responsive(SimpleNamespace(name="n1"), pending, reply) == proves
