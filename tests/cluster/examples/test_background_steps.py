@@ -117,7 +117,7 @@ def test_a_sample_waits_for_requests_that_then_succeed(three_nodes: Cluster) -> 
     result = play(
         three_nodes,
         step(f"{BENCH} --time 1h --timeout 1m", background="load"),
-        step("pause n1 n2 n3 --for 2s"),
+        step("pause n1 n2 n3 --for 1s"),  # A put that has begun fails after the replica timeout.
         {"sample": "load", "sleep": "0.2s", "check": [*equals(wrong=0), slow]},
         STOP,
     )
