@@ -63,6 +63,15 @@ def test_write_is_served_on_the_side_with_most_primaries():
     assert cluster.failed_attempts() == 0, "a redirect is not a failure"
 
 
+def test_search_that_has_found_a_majority_does_not_wait_for_a_paused_node():
+    cluster = Cluster()
+    cluster.pause(cluster.fallbacks[1])
+    cluster.split_off_first_primary()
+    result, took_s = cluster.timed_put()
+    assert result.coordinator == cluster.primaries[1]
+    assert took_s < WAIT_S / 2
+
+
 def test_via_writes_on_the_minority_side_and_marks_its_reads():
     cluster = Cluster()
     cluster.split_off_first_primary()

@@ -98,6 +98,17 @@ def test_key_stays_with_the_substitute_until_it_has_no_write_in_flight(detours, 
     assert names(detours.preferred(put(), replicas)) == ["n1", "n2", "n3"]
 
 
+def test_redirected_write_learns_where_the_newest_one_of_its_key_is_in_flight(detours):
+    older, newer = put(node="n2", route=("n2",)), put(node="n3", route=("n3",))
+    for write in (older, newer, put(node="n1")):
+        detours.pin(write)
+    assert detours.rerouted_to(put()) == "n3"
+    assert detours.rerouted_to(get()) is None
+    assert detours.rerouted_to(put(b"other")) is None
+    newer.done = True
+    assert detours.rerouted_to(put()) == "n2"
+
+
 def test_detours_cost_nothing_while_no_node_is_slow(detours):
     in_flight = Mock(spec=[])  # Iterating over it would raise.
     detours.update(set(), in_flight)
