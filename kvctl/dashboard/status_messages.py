@@ -53,9 +53,9 @@ class StatusReporter:
             message, style, advice, line, page_hint=page_hint, sticky=sticky
         )
 
-    def withdraw_when_over(self, is_in_effect: Callable[[], bool]) -> None:
-        """Remove the current message once `is_in_effect` changes from True to False."""
-        self._app.query_one(StatusBar).withdraw_when_over(is_in_effect)
+    def withdraw_when_over(self, is_in_effect: Callable[[], bool], replacement: str = "") -> None:
+        """Remove or replace the current message once `is_in_effect` changes from True to False."""
+        self._app.query_one(StatusBar).withdraw_when_over(is_in_effect, replacement)
 
     def show_read_only(self, command: Sequence[str] = ()) -> None:
         """Refuse a change, and give the equivalent `kvctl` arguments if there are any."""

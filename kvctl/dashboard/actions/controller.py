@@ -43,12 +43,15 @@ from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.problems import join_clauses
+from kvctl.errors import ClusterUnreachableError
+from kvctl.health.checks import find_symptoms
 from kvctl.text.escaping import shell_join
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import StoreError, UnavailableError
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
 
+RECOVERED = "the last action failed, but the cluster has since recovered; try again"
 CONFIRM_RETRY_S = 0.1
 """How long to postpone a confirmation dialog while the user is typing."""
 FIRST_USE_TIP = "press K to kill a node, X to partition, C to create a conflict, ? for help"
@@ -280,7 +283,7 @@ class EngineActionRunner:
             for page in self._app.query(Page):
                 page.on_refused(action)
             if undoes is None:
-                self._status.show_error(error)
+                self._report_failure(error)
             else:
                 self._undo_stack.on_failure(undoes, error)
             action.on_done(False)
@@ -297,6 +300,19 @@ class EngineActionRunner:
             if process is not ProcessStatus.RUNNING or node in self._monitor.view.silent:
                 self._monitor.observe(NodeSilent(self._monitor.now_ms, node, process))
         self._report(action, result, is_undo=undoes is not None)
+
+    def _report_failure(self, error: StoreError) -> None:
+        """Show an action's error. One that describes an outage is replaced when the outage ends.
+
+        It is not just removed, because the user may not have seen it yet.
+        """
+        self._status.show_error(error)
+        if isinstance(error, UnavailableError | ClusterUnreachableError):
+            self._status.withdraw_when_over(self._is_cluster_impaired, RECOVERED)
+
+    def _is_cluster_impaired(self) -> bool:
+        view = self._monitor.view
+        return bool(view.faults or find_symptoms(view.assessment))
 
     def _report(self, action: Action, result: ActionResult, *, is_undo: bool) -> None:
         """Show an action's result, and start its follow-up or its task."""

@@ -82,10 +82,11 @@ class StatusBar(WrappedText):
         self.display = bool(message) or not self._hides_if_empty
         self.on_resize()
 
-    def withdraw_when_over(self, is_in_effect: Callable[[], bool]) -> None:
-        """Remove the current message once `is_in_effect` changes from True to False.
+    def withdraw_when_over(self, is_in_effect: Callable[[], bool], replacement: str = "") -> None:
+        """Remove or replace the current message once `is_in_effect` changes from True to False.
 
-        It can be False at first, because the view lags behind an action.
+        It can be False at first, because the view lags behind an action. A replacement keeps the
+        message's style.
         """
         was_in_effect = False
 
@@ -94,7 +95,8 @@ class StatusBar(WrappedText):
             if is_in_effect():
                 was_in_effect = True
             elif was_in_effect:
-                self.show_message("", sticky=True)
+                _, style, _, _ = self._current
+                self.show_message(replacement, style, sticky=not replacement)
 
         self._message_timers.append(self.set_interval(CAUSE_CHECK_S, check))
 
