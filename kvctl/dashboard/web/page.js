@@ -41,12 +41,13 @@
     attributeFilter: ["class"],
   });
 
-  // The terminal sends Escape as one byte, which the next key would turn into an escape sequence.
-  // Enter the Kitty protocol's code for it instead, which is unambiguous.
-  const sendEscape = () => {
+  // Enter text in place of a key that the terminal would get wrong.
+  const replaceKey = (event, text) => {
+    event.stopPropagation();
+    event.preventDefault();
     const field = terminal.querySelector("textarea");
     field.dispatchEvent(new KeyboardEvent("keyup")); // It ignores input while another key is down.
-    field.dispatchEvent(new InputEvent("input", { inputType: "insertText", data: "\x1b[27u" }));
+    field.dispatchEvent(new InputEvent("input", { inputType: "insertText", data: text }));
   };
 
   // Each key acts either in the browser or in the dashboard, but never in both.
@@ -58,9 +59,12 @@
     if (browserKeys.includes(event.key) || (event.ctrlKey && browserLetters.includes(letter))) {
       event.stopPropagation(); // The terminal would cancel it.
     } else if (event.key === "Escape" && !event.isComposing) {
-      event.stopPropagation();
-      event.preventDefault();
-      sendEscape();
+      // The terminal sends one byte, which the next key would turn into an escape sequence. The
+      // Kitty protocol's code is unambiguous.
+      replaceKey(event, "\x1b[27u");
+    } else if (event.key?.codePointAt(0) > 0xffff && !event.isComposing) {
+      // The terminal sends half of the surrogate pair, which ends the session.
+      replaceKey(event, event.key);
     } else if ((event.ctrlKey && letter === "d") || (event.altKey && /^Arrow/.test(event.key))) {
       event.preventDefault();
     }

@@ -158,6 +158,20 @@ def test_the_page_shares_the_keyboard_and_the_clipboard(browse: Browse, cluster:
         browse(scenario)
 
 
+def test_a_key_can_type_an_emoji(browse: Browse, cluster: Cluster) -> None:
+    with serve_dashboard(cluster, "--writable") as server:
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            await browser.until_true(HAS_FOCUS)
+            await browser.type(":put mood a😀b\r")
+            await browser.until(lambda _: cluster.client().get("mood").found)
+            assert cluster.client().get("mood").value == "a😀b".encode()
+
+        browse(scenario)
+
+
 def test_a_reload_says_that_the_cluster_is_gone(browse: Browse, tmp_path: Path) -> None:
     with (
         Cluster(nodes=3, name="gone", home=tmp_path) as cluster,
