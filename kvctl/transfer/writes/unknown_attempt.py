@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from kvctl.client.request import PendingGet
     from kvctl.client.topology import ClusterMap
     from kvctl.transfer.writes.usable_nodes import UsableNodes
+    from kvctl_node.causality.causal_context import Dot
 
 Key = TypeVar("Key", str, bytes)
 
@@ -36,15 +37,22 @@ class UnknownAttempt:
         self.rejected_by = set(pending.avoided) - {pending.unanswered_by, *pending.abandoned_nodes}
         """The receivers that have replied that they did not store the write."""
         self.was_read = False
-        """Whether any read has returned the write."""
+        """Whether the latest read has returned the write, or has shown that it is superseded."""
+        self._dots: set[Dot] = set()
+        """The dots under which any read has returned the write."""
 
     def on_read(self, result: GetResult) -> None:
-        """Record whether a read of the key has returned the write."""
-        tag = restore_tag(self.request_id)
-        self.was_read |= any(
-            sibling.request == self.request_id or sibling.actor.endswith(tag)
-            for sibling in stored_object(result).siblings
+        """Record whether a retry with this read's context replaces the write.
+
+        An earlier read proves nothing, because the node that it found the write on may have failed.
+        """
+        stored, tag = stored_object(result), restore_tag(self.request_id)
+        self._dots.update(
+            sibling.dot
+            for sibling in stored.siblings
+            if sibling.request == self.request_id or sibling.actor.endswith(tag)
         )
+        self.was_read = any(stored.context.covers(*dot) for dot in self._dots)
 
 
 class AttemptFinder:
@@ -84,8 +92,8 @@ class AttemptFinder:
         """Return whether a read may have missed an attempt.
 
         A write is stored first on its coordinator, which is normally one of the receivers. A client
-        turns to other nodes only after the running primary replicas, and such a node forwards the
-        write to one of those, or to a fallback node. Raise `StoreError` if no node responds.
+        turns to other nodes if the primary replicas are down or silent, and such a node forwards
+        the write to a primary or to a fallback node. Raise `StoreError` if no node responds.
         """
         receivers, replied = attempt.receivers, set(result.replied)
         if receivers <= replied:
@@ -94,11 +102,15 @@ class AttemptFinder:
         primaries = set(self._topology.owners_of(result.key))
         if receivers - attempt.rejected_by <= primaries & replied:
             return False
+        fallbacks, status = set(self._topology.members) - primaries, self._nodes.status
+        has_no_hints = all(name in status and not status[name].hints for name in fallbacks)
+        if attempt.was_read and primaries <= replied and has_no_hints:
+            return False  # Only the primaries can hold the write, and all of them were read.
         if primaries & replied != primaries & receivers:
             return True  # A primary has failed, or has taken over from a fallback node.
         if primaries <= replied:
             return not attempt.was_read  # A fallback may have replaced a primary that is back.
-        return not set(self._topology.members) - primaries <= self._nodes.status.keys()
+        return not fallbacks <= status.keys()
 
     def confirming_read(self, result: GetResult) -> GetOptions | None:
         """Return the options of a read that proves that a write quorum holds what it returns.

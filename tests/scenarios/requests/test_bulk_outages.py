@@ -8,6 +8,7 @@ import pytest
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl.transfer.restore import Restorer
+from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl.transfer.writes.unknown_attempt import AttemptFinder
 from kvctl_node.causality.dvvset import ValueType
@@ -174,6 +175,36 @@ def test_an_attempt_counts_although_its_node_died_before_responding(disks):
     disks.cluster.network.intercept = kill_coordinator
     assert disks.load(plain_records(1)) == {"indeterminate": 1}
     assert contents(disks.client.scan()) == {"k0": [b"v"]}
+
+
+def test_an_attempt_that_only_an_earlier_read_found_stays_indeterminate(monkeypatch):
+    disks = SlowDisks(monkeypatch, nodes=4)
+    cluster, rounds = disks.cluster, []
+    read_replicas, wait_out_backlog = AttemptFinder.read_replicas, Backpressure._wait_out_backlog
+
+    def read_during_next_backlog(*arguments):
+        if not rounds:
+            disks.add_backlog(cluster.hosts, 0, 1)
+        rounds.append(read_replicas(*arguments))
+        return rounds[-1]
+
+    def lose_fallback_after_first_read(*arguments):
+        if rounds and fallback in cluster.running():
+            cluster.kill(fallback)
+            cluster.heal()
+            disks.driver.sleep(3)
+        return wait_out_backlog(*arguments)
+
+    monkeypatch.setattr(AttemptFinder, "read_replicas", read_during_next_backlog)
+    monkeypatch.setattr(Backpressure, "_wait_out_backlog", lose_fallback_after_first_read)
+    with disks.driver:
+        first, *others = disks.client.describe().owners_of(b"k0")
+        [fallback] = set(cluster.hosts) - {first, *others}
+        cluster.isolate([first])
+        cluster.run_for(6)
+        disks.add_backlog(others, 0, 1)
+        assert disks.load(plain_records(1)) == {"indeterminate": 1}
+        assert [reads["k0"].result().found for reads in rounds] == [True, False]
 
 
 def test_a_node_that_rejected_a_record_cannot_hold_its_first_attempt(disks):

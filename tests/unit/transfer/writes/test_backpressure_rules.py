@@ -47,6 +47,7 @@ class Nodes:
         self.now_s = 1000.0
         self.backlog_ends_s = {}
         self.down, self.cut_off, self.full, self.rebuilding = set(), set(), set(), set()
+        self.with_hints = set()
         self.replicas, self.level = {}, "quorum"
         self.polled, self.notices, self.windows, self.requests = [], [], [], []
         self.answers = lambda key, options: True
@@ -79,6 +80,7 @@ class Nodes:
             accepts_writes=not (has_backlog or name in self.full),
             storage=storage,
             peers=peers,
+            hints=int(name in self.with_hints),
             replicas=self.replicas,
             quorum=QuorumSnapshot(n=sum(self.replicas.values()) or 3),
             rebuilding="wiped" if name in self.rebuilding else "",
@@ -290,7 +292,7 @@ def test_a_read_leaves_out_only_the_replicas_that_may_be_absent(nodes, fault, na
         pytest.param("n1 n2 n3 n4", "n2 n3 n4", "n1", True, id="forwarded to a dead primary"),
         pytest.param("n2 n3 n5", "n2 n3", "n1", False, id="forwarded while a primary was down"),
         pytest.param("n2 n3 n5", "n2 n3", "n1 n4", True, id="forwarded to a dead fallback"),
-        pytest.param("n2 n3 n4", "n1 n2 n3", "", True, id="a primary replaced the fallback"),
+        pytest.param("n2 n3 n4", "n1 n2 n3", "n4", True, id="a primary replaced the fallback"),
     ],
 )
 def test_a_read_may_miss_a_write_unless_it_includes_the_coordinator(
@@ -302,6 +304,19 @@ def test_a_read_may_miss_a_write_unless_it_includes_the_coordinator(
     attempt = SimpleNamespace(receivers=set(receivers.split()), rejected_by=set(), was_read=True)
     missed = nodes.while_repeating(lambda finder: finder.may_have_missed(result, attempt))
     assert missed == expected
+
+
+@pytest.mark.parametrize(
+    ("with_hints", "down", "expected"),
+    [("", "", False), ("n1", "", False), ("n4", "", True), ("", "n4", True)],
+)
+def test_a_write_that_bypassed_its_primaries_is_found_unless_a_fallback_may_hold_it_too(
+    nodes, with_hints, down, expected
+):
+    nodes.with_hints, nodes.down = {with_hints}, {down}
+    result = SimpleNamespace(key=b"k", replied={"n1", "n2", "n3"})
+    attempt = SimpleNamespace(receivers={"n5"}, rejected_by=set(), was_read=True)
+    assert nodes.while_repeating(lambda finder: finder.may_have_missed(result, attempt)) == expected
 
 
 def test_a_write_that_no_primary_holds_may_be_on_a_fallback(nodes):
