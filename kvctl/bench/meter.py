@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from math import inf
 
 import msgspec
@@ -64,7 +65,7 @@ class Meter:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # See `on_interrupt`.
         self.measured = Measurement()
         """The results, which are complete after `finish`."""
         self.from_s = self.until_s = inf
@@ -109,6 +110,16 @@ class Meter:
         self.measured.seconds = max(max(self.until_s, self._last_success_s) - self.from_s, 0.0)
         self.measured.histogram = dict(self._histogram)
         self.measured.stale = self._totals.stale
+
+    def on_interrupt(self) -> None:
+        """Record a `KeyboardInterrupt` in the client's thread, and let the other threads go on.
+
+        Python 3.14 can raise it after `with` has acquired a lock but before the block begins,
+        which leaves the lock held.
+        """
+        self.measured.interrupted = True
+        with suppress(RuntimeError):  # This thread does not hold the lock, as is usual.
+            self._lock.release()
 
     def snapshot(self) -> Snapshot:
         with self._lock:

@@ -254,7 +254,7 @@ class WorkloadClient:
                 if error := write_all(keys, self._preload_keys, retry=retry):
                     raise _preload_error(error) from error
         except KeyboardInterrupt:
-            self.meter.measured.interrupted = True  # This makes `run` return immediately.
+            self.meter.on_interrupt()  # This makes `run` return immediately.
         for sample in self.meter.measured.samples:
             raise _preload_error(ProtocolError(sample))
 
@@ -294,7 +294,7 @@ class WorkloadClient:
                 if self._options.verify and self.meter.may_verify:
                     self._read_back()
         except KeyboardInterrupt:
-            measured.interrupted = True
+            self.meter.on_interrupt()
         return measured
 
     def _measure(self) -> None:

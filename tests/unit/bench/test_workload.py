@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -20,6 +21,7 @@ from kvctl.client import Client
 from kvctl.client.batch import Batch
 from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, GetDone, PutDone
+from tests.support.waiting import DEADLINE_S
 from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
 
 SMALL = WorkloadOptions(seconds=86_400, warm_up_s=0, keys=64, in_flight=16, run=0x2A)
@@ -65,6 +67,24 @@ def test_correct_store_produces_no_errors(
     if workload == "mixed":
         assert cluster.received(ClientGet) and cluster.received(ClientPut)
     assert all(len(stored.siblings) == 1 for stored in cluster.store.objects.values())
+
+
+def test_an_interrupt_that_leaves_the_meter_locked_blocks_no_thread(
+    cluster: ScriptedCluster,
+) -> None:
+    workload = preloaded_workload(cluster)
+    meter = workload.meter
+
+    def interrupt_after_locking(*_: object, **__: object) -> None:
+        meter._lock.acquire()
+        raise KeyboardInterrupt
+
+    meter.count_success = interrupt_after_locking
+    assert workload.run().interrupted
+    observer = threading.Thread(target=meter.snapshot, daemon=True)
+    observer.start()
+    observer.join(DEADLINE_S)
+    assert not observer.is_alive()
 
 
 @pytest.mark.parametrize(
