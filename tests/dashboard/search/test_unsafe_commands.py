@@ -28,6 +28,15 @@ def test_the_check_accepts_only_the_cluster_on_display(row, cluster, is_safe) ->
     assert (not unsafe_commands([row], cluster)) == is_safe
 
 
+def test_the_requester_of_a_membership_change_is_not_a_command() -> None:
+    rows = [
+        "add n2 (requested by kvctl dashboard)",
+        "(operator) began a membership change for kvctl dashboard",
+        "to make changes, run `kvctl dashboard`",
+    ]
+    assert unsafe_commands(rows, None) == ["kvctl dashboard"]
+
+
 @pytest.mark.slow
 @pytest.mark.sample("replay", ci=("lab", "live", "temporary"))
 @pytest.mark.parametrize("target", ["lab", "replay", "live", "temporary"])

@@ -11,12 +11,14 @@ from collections.abc import Iterable
 from kvctl.cli.registry import COMMANDS
 
 _COMMAND = re.compile(r"(?<![\w/-])kvctl (?:-c \S+ )?(?P<name>[a-z]+)\b(?: [^\s`\]│]+)*")
+_REQUESTER = re.compile(r"(?:requested by|membership change for) kvctl dashboard\b")
+"""The name of the program that began a membership change, which is not advice to run it."""
 _NEED_NO_CLUSTER = frozenset(("lab", "help", "demo", "run", "ls", "version"))
 
 
 def unsafe_commands(rows: Iterable[str], cluster: str | None) -> list[str]:
     """Return the commands that do not select `cluster`, which is None if no shell can reach it."""
-    matches = (match for row in rows for match in _COMMAND.finditer(row))
+    matches = (match for row in rows for match in _COMMAND.finditer(_REQUESTER.sub("", row)))
     return [match[0] for match in matches if not _is_safe(match[0], match["name"], cluster)]
 
 
