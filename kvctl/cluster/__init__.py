@@ -35,7 +35,7 @@ The remaining modules:
 
 * `config`: applies and explains settings.
 * `membership`: bootstraps and decommissions nodes.
-* `faults`: injects network faults.
+* `faults`: injects network, clock and disk faults.
 * `history`: records faults, membership changes and crashes in the cluster's own log.
 * `monitoring`: health checks and wait conditions.
 * `problem_check`: finds the problems of `status` from the dashboard's own poll.

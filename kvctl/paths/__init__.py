@@ -8,8 +8,8 @@
 * `descriptors`: checks whether a process has a file open. It loads psutil, so import it on demand.
 * `process_info`: reads a process's command line and environment. It also loads psutil.
 
-Every client command uses this package to find its cluster, so it must import quickly. It depends on
-the standard library, the configuration and the errors, but not on process, registry or socket code.
+Every client command uses this package to find its cluster, so it must import quickly. Apart from
+the two modules that load psutil, it depends on no process, registry or socket code.
 """
 
 from kvctl.paths.directory import (

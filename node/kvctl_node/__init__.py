@@ -107,8 +107,9 @@ map in every turn. Events for individual writes are sampled at a few per second
 The code that drives a `Node` (`runtime/event_loop`, or a simulation) must, in this order:
 
 1. Pass in the input and the current time. The node has no clock, sockets or randomness of its own.
-2. Commit the storage after each turn. If the commit fails, stop permanently and send nothing.
-3. Send the contents of the outbox.
+2. Commit the storage after each turn. Only the messages that `core/early_writes` selects may leave
+   between the commit's write and its sync. If either fails, stop permanently and send nothing more.
+3. Send the rest of the outbox.
 
 Imports between subpackages only go downward, and nothing in this package imports `kvctl`. Only
 `runtime`, `storage`, `server` and `launcher` perform I/O or read the clock, except for the modules

@@ -13,7 +13,7 @@
 * `cause_text`: the names of causes and phases.
 * `incident_summary`: the summary that `kvctl timeline` and the dashboard show.
 * `timeline_rows`: the rows of `kvctl timeline` and of the dashboard's timeline page.
-* `action_rows`: the rows about those interventions.
+* `action_rows`: the rows about the interventions.
 * `reaction_rows`: the rows about what the nodes detected and did.
 * `lateness_rows`: the rows about late nodes and links.
 * `fault_shapes`: the nodes that a fault's links involve, and the groups that they separate.

@@ -7,4 +7,7 @@ its name starts with. Three families of similar commands share a module each:
 * Nodes (`lifecycle`): `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe`.
 * Faults (`faults`): `partition`, `isolate`, `link`, `clock`, `disk`, `faults` and `heal`.
 * Storage (`storage`): `flush`, `compact` and `salvage`.
+
+`dashboard`, `demo`, `run`, `lab` and `check` are in the `cli` module of the package that implements
+them.
 """

@@ -14,7 +14,7 @@ A membership change goes through these steps:
 
 1. An operator sends a request to a node (`core.admin.topology`), which proposes the first topology.
 2. The voters decide on the topology, and every node activates it.
-3. The members do the work that the topology requires. The first voter by name then acts as the
-   driver and proposes the next topology.
+3. The members do the work that the topology requires. The first reachable voter by name then acts
+   as the driver and proposes the next topology.
 4. Steps 2 and 3 repeat until the topology is stable.
 """

@@ -1,8 +1,9 @@
 """The interfaces between the protocol core and the outside world.
 
-The core (all of `kvctl_node` except `runtime/` and `storage/`) is a pure state machine. It receives
-the time as an `Instant` with every input, persists data through a `StorageEngine`, and queues its
-output in an `Outbox`. Each interface has a real implementation and a simulated one.
+The core (`kvctl_node` without `runtime/`, `storage/`, the entry points and the file access in
+`config/`) is a pure state machine. It receives the time as an `Instant` with every input, persists
+data through a `StorageEngine`, and queues its output in an `Outbox`. The clock and the storage
+engine each have a real implementation and a simulated one.
 
 * `clock_and_input`: the clock and the input of a turn. Re-exported here.
 * `storage`: the storage engine and its records. Re-exported here.
