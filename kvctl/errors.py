@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import IntEnum
 
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import (
     ConditionFailedError,
     ConfigError,
@@ -23,7 +24,7 @@ from kvctl_node.errors import (
     UnavailableError,
 )
 
-NO_RESPONSE_HINT = "run `kvctl status` to check the nodes, or `kvctl up` to start them"
+NO_RESPONSE_HINT = Remedy("run {} to check the nodes, or {} to start them", ("status",), ("up",))
 
 
 class ExitCode(IntEnum):

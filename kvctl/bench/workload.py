@@ -46,6 +46,7 @@ from kvctl.client.batch import Batch
 from kvctl.client.batch_protocols import KeyRecord, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
 from kvctl.client.operations import GetOptions
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import (
     IndeterminateError,
     InvalidRequestError,
@@ -116,7 +117,9 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.workload == "incr" and self.r is not None:
             raise InvalidRequestError(
                 "-r cannot be used with --workload incr",
-                hint="an increment reads with the cluster's R; change it with `kvctl config set`",
+                hint=Remedy(
+                    "an increment reads with the cluster's R; change it with {}", ("config", "set")
+                ),
             )
         if self.in_flight < 1:
             raise InvalidRequestError("--in-flight must be at least 1")
@@ -185,7 +188,7 @@ class _LinearizableKeys(Protocol):
 
 def _preload_error(error: StoreError) -> StoreError:
     """Return an error of the same type, and thus with the same exit code, for a failed preload."""
-    hint = error.hint
+    hint = error._advice
     if isinstance(error, UnavailableError | IndeterminateError):
         # The store's hint is about retrying one request, with options that a benchmark lacks.
         hint = "start the benchmark while the store accepts writes, and inject faults afterward"

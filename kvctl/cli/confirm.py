@@ -7,8 +7,8 @@ import sys
 from contextlib import suppress
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.error_handler import hint_with_cluster
 from kvctl.paths import DEFAULT_CLUSTER
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -44,11 +44,11 @@ def require_named_cluster(run: Invocation, command: str, *operands: str) -> None
     Call this before a command erases a whole cluster. The hint repeats `command` with `-c`.
     """
     name = run.pin_cluster()
-    if name not in (None, DEFAULT_CLUSTER):
+    if name is not None and name != DEFAULT_CLUSTER:
         rerun = run.suggest(command, *operands)
         raise InvalidRequestError(
             f"no cluster specified, and this command would erase all data in {name!r}",
-            hint=hint_with_cluster(f"run `{rerun}` if you mean that cluster", name),
+            hint=Remedy("run {} if you mean that cluster", ("-c", name, *rerun)),
         )
 
 

@@ -21,10 +21,10 @@ from kvctl.errors import ExitCode
 from kvctl.paths import choose_cluster, cluster_names
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output
 from kvctl.terminal.progress import delayed_progress
-from kvctl.text.command_hints import NO_WILDCARDS, kvctl_command
+from kvctl.text.command_hints import NO_WILDCARDS, JoinedHints, Remedy, Words, command_arguments
 from kvctl.text.escaping import shell_join
 from kvctl_node.config.data_centers import Quorum
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.errors import Hint, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import Client, KeyValueClient
@@ -61,7 +61,9 @@ class Invocation:
         if options.output in DIAGRAM_FORMATS and not supports_diagrams:
             raise InvalidRequestError(
                 f"this command does not support -o {options.output}",
-                hint=f"run `kvctl events -o {options.output}` to export events in that format",
+                hint=Remedy(
+                    "run {} to export events in that format", ("events", "-o", options.output)
+                ),
             )
         self.options = options
         self.out = Output(
@@ -191,15 +193,15 @@ class Invocation:
             )
         )
 
-    def with_cluster_option(self, text: str) -> str:
+    def with_cluster_option(self, text: Hint) -> str:
         """Add this invocation's `-c` option, if any, to the commands that `text` suggests."""
         return hint_with_cluster(text, self.options.cluster)
 
-    def suggest(self, name: str, *operands: str, options: Sequence[str] = ()) -> str:
-        """Return the command `kvctl NAME` for a hint, with each given option that NAME accepts.
+    def suggest(self, name: str, *operands: str, options: Sequence[str] = ()) -> Words:
+        """Return the command NAME for a `Remedy`, with each given option that NAME accepts.
 
         `options` are added, and replace given options with the same flag. Passwords are removed.
-        `-c` is left to `with_cluster_option`, which every hint passes through.
+        `-c` is left to the display.
         """
         group, _, last = name.rpartition(" ")
         words = list(options)
@@ -209,7 +211,7 @@ class Invocation:
             for value in self._given.get(param.name, ()):
                 shown = redact_url(value) if param.name == "target" else value
                 words += [str(param)] if param.kind is bool else [str(param), shown]
-        return kvctl_command(name, *operands, options=words)
+        return command_arguments(name, operands, words)
 
     def raw_values(self, name: str) -> Sequence[str]:
         """Return a parameter's values as they were typed, or none if it has its default."""
@@ -235,23 +237,26 @@ class Invocation:
         text = os.fsdecode(prefix)
         literal = text.rstrip("*")
         if "*" in literal or (flag and not literal):  # No prefix matches the same keys.
-            scan = kvctl_command("scan", text.partition("*")[0], options=["--keys-only"])
-            hint = f"run `{scan}` to list the candidates"
+            scan = command_arguments("scan", [text.partition("*")[0]], ["--keys-only"])
+            hint = Remedy("run {} to list the candidates", scan)
         elif flag:
-            hint = f"run `{self.suggest(name, options=[flag, literal])}` instead"
+            hint = Remedy("run {} instead", self.suggest(name, options=[flag, literal]))
         else:
-            hint = f"run `{self.suggest(name, *filter(None, [literal]))}` instead"
+            hint = Remedy("run {} instead", self.suggest(name, *filter(None, [literal])))
         ending = f"end the command with `{shell_join(flag, '--', text)}`"
-        hint += f", or {ending if flag else 'put `--` before the prefix'} if you mean the character"
-        raise InvalidRequestError(NO_WILDCARDS, hint=hint)
+        escape = f"{ending if flag else 'put `--` before the prefix'} if you mean the character"
+        raise InvalidRequestError(NO_WILDCARDS, hint=JoinedHints(hint, escape, separator=", or "))
 
     def note_if_stopped(self) -> None:
         """Print a note if no nodes are running, so that a waiting command does not seem to hang."""
         running = self.engine.running_nodes()
         if running is not None and not running:
             self.out.note(
-                f"waiting for cluster {self.engine.name!r}, which is not running; "
-                "run `kvctl up` to start it"
+                Remedy(
+                    "waiting for cluster {name!r}, which is not running; run {} to start it",
+                    ("up",),
+                    name=self.engine.name,
+                )
             )
 
 

@@ -5,12 +5,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
-from kvctl.text.command_hints import Remedy, kvctl_command
-from kvctl_node.errors import UNREACHABLE_HINT, StoreError
+from kvctl.text.command_hints import JoinedHints, Remedy, Words
+from kvctl_node.errors import UNREACHABLE_HINT, Hint, StoreError
 
 POLL_TIMEOUT_S = 0.5
 
@@ -40,39 +41,43 @@ def diagnose_unreachable(engine: Engine, error: ClusterUnreachableError) -> Clus
 
 def name_the_cause(engine: Engine, error: StoreError) -> None:
     """If an error's hint only refers the user to `kvctl status`, put its findings there instead."""
-    referral = next(filter(error.hint.startswith, (UNREACHABLE_HINT, NO_RESPONSE_HINT)), "")
-    if not referral or Capability.STATUS not in engine.capabilities:
-        return
-    try:
-        advice = _advice(engine)
-    except StoreError:
-        return  # The request's own error matters more, and its hint leads to this one.
-    if advice:
-        error.hint = advice + error.hint.removeprefix(referral)
+    if Capability.STATUS in engine.capabilities:
+        with suppress(StoreError):  # The request's own error matters more, and leads to this one.
+            error.hint = _replace_referral(engine, error._advice)
 
 
-def _advice(engine: Engine) -> str:
+def _replace_referral(engine: Engine, hint: Hint) -> Hint:
+    if isinstance(hint, JoinedHints):
+        first, *others = hint.hints
+        return JoinedHints(_replace_referral(engine, first), *others, separator=hint.separator)
+    return (hint in (UNREACHABLE_HINT, NO_RESPONSE_HINT) and _findings(engine)) or hint
+
+
+def _findings(engine: Engine) -> Hint:
     from kvctl.health.checks import find_symptoms
     from kvctl.health.status_report import assess_status
 
     status = engine.status(timeout_s=POLL_TIMEOUT_S)
     assessment = assess_status(status, engine.config)
-    symptoms = find_symptoms(assessment)
+    symptoms = "; ".join(find_symptoms(assessment))
     if not symptoms:
         return ""
     commands = revival_commands(assessment.evidence.states)
-    remedies = [" and ".join(commands)] if commands else []
+    choices = [" and ".join("{}" for _ in commands)] if commands else []
     if status.in_force:
-        remedies.append("`kvctl faults` to list the active faults")
-    return f"{'; '.join(symptoms)}; run {', or '.join(remedies) or '`kvctl status` for details'}"
+        commands.append(("faults",))
+        choices.append("{} to list the active faults")
+    if not commands:
+        return JoinedHints(symptoms, Remedy("run {} for details", ("status",)))
+    return JoinedHints(symptoms, Remedy(f"run {', or '.join(choices)}", *commands))
 
 
-def revival_commands(states: Mapping[str, str]) -> list[str]:
-    """Return the commands, in backticks, that bring back the nodes that are down or paused."""
+def revival_commands(states: Mapping[str, str]) -> list[Words]:
+    """Return the commands that bring back the nodes that are down or paused."""
     from kvctl.engine.reports import DEAD, PAUSED, STOPPED
 
-    commands = []
+    commands: list[Words] = []
     for command, outages in (("start", (DEAD, STOPPED)), ("resume", (PAUSED,))):
         if names := [name for name, state in states.items() if state in outages]:
-            commands.append(f"`{kvctl_command(command, *names)}`")
+            commands.append((command, *names))
     return commands

@@ -15,11 +15,10 @@ from typing import Any
 
 import msgspec
 
-from kvctl.cli.registry import COMMANDS
 from kvctl.errors import exit_code_of
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, escape_line
 from kvctl.terminal.streams import print_error, print_error_lines
-from kvctl.text.command_hints import add_cluster_option
+from kvctl.text.command_hints import format_hint
 from kvctl.text.escaping import escape_unprintable, escape_unprintable_json, shell_quote
 from kvctl_node.errors import ConditionFailedError, Hint, StoreError
 
@@ -108,11 +107,7 @@ def describe_defect(error: BaseException) -> str:
 
 def hint_with_cluster(hint: Hint, cluster: str | None) -> str:
     """Add `-c CLUSTER`, without any password, to the commands in a hint, unless it is None."""
-    if cluster is None:
-        return str(hint)
-    if isinstance(hint, str):
-        return add_cluster_option(hint, redact_url(cluster), list(COMMANDS))
-    return hint.for_cluster(redact_url(cluster))
+    return format_hint(hint, redact_url(cluster or ""))
 
 
 def redact_url(text: str) -> str:

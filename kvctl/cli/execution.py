@@ -12,6 +12,7 @@ from kvctl.cli.parsing import Command
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import shell_join
 from kvctl_node.errors import ConfigError, IndeterminateError, InvalidRequestError, UnavailableError
 
@@ -37,7 +38,7 @@ def run_command(
             better = arguments.hint_for_wrong_argument(
                 command.path, command.parameters, given, error.rejected
             )
-            error.hint = better or error.hint
+            error.hint = better or error._advice
         cluster = given.get("cluster", [""])[-1]
         is_rejected_file = cluster.endswith((".toml", ".json")) and error.rejected == cluster
         if is_rejected_file and any("--config" in param.flags for param in command.parameters):
@@ -94,7 +95,7 @@ def _require_support(command: Command, invocation: Invocation, given: RawValues)
     except UnsupportedError as error:
         if command.unless == "target" and "://" in engine.name:
             rerun = invocation.suggest(command.path, options=["--target", engine.name])
-            error.hint = f"run `{rerun}` if you intend to use this cluster"
+            error.hint = Remedy("run {} if you intend to use this cluster", rerun)
         raise
 
 

@@ -20,7 +20,7 @@ from kvctl.terminal.streams import open_stdin
 from kvctl_node.config import NODES_MAX, ClusterConfig
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.config.loader import ConfigFile, load_config, load_config_file, read_config
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.errors import Hint, InvalidRequestError, StoreError
 
 STDIN_PATH = Path("-")
 
@@ -200,7 +200,7 @@ def check_mutually_exclusive(**given: object) -> None:
         raise InvalidRequestError(f"{listed} cannot be used together")
 
 
-def check_directory_path(directory: Path, hint: str) -> None:
+def check_directory_path(directory: Path, hint: Hint) -> None:
     """Raise `InvalidRequestError` with `hint` if `directory` or one of its parents is a file."""
     existing = next(existing for existing in (directory, *directory.parents) if existing.exists())
     if not existing.is_dir():

@@ -246,7 +246,8 @@ class Command:
         """Raise `UnsupportedError` if the engine cannot run this command with these parameters."""
         if self.needs is None:
             return
-        engine.require(self.needs, f"`kvctl {self.path}`")
+        words = tuple(self.path.split())
+        engine.require(self.needs, words)
         for param in self.parameters:
             if param.needs is not None and param.name in given:
-                engine.require(param.needs, f"`kvctl {self.path} {param}`")
+                engine.require(param.needs, (*words, str(param)))

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from functools import cache
 
 from kvctl.cli.error_handler import redact_url
-from kvctl.text.command_hints import kvctl_command
-from kvctl.text.escaping import shell_join
+from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl_node.errors import Hint
 
 # This pattern is compiled on first use, because every command imports this module.
 _CODE = r"`([^`]+)`"
@@ -32,19 +32,19 @@ def equivalent_hint(*words: str) -> str:
     return re.sub(_CODE, lambda span: span[1] if span[1].startswith("-") else span[0], hint)
 
 
-def hint_for_prefix_flag(command: str, words: Sequence[str]) -> str:
+def hint_for_prefix_flag(command: str, words: Sequence[str]) -> Hint:
     """Return the hint for etcdctl's `--prefix` flag. `words` are the arguments that work."""
-    return f"run `{shell_join('kvctl', command, *map(redact_url, words))}` to match keys by prefix"
+    return Remedy("run {} to match keys by prefix", (command, *map(redact_url, words)))
 
 
 def usage_hint(command: str) -> str:
     return f"run `{f'kvctl {command}'.strip()} --help` for usage"
 
 
-def hint_for_pattern(key: str) -> str:
+def hint_for_pattern(key: str) -> Hint:
     """Return a hint if a missing key looks like a wildcard pattern, or "" otherwise."""
     prefix = key.removesuffix("*")
     if prefix == key or "*" in prefix:
         return ""
-    scan = kvctl_command("scan", prefix)
-    return f"wildcards are not supported; run `{scan}` to list keys by prefix"
+    scan = command_arguments("scan", [prefix])
+    return Remedy("wildcards are not supported; run {} to list keys by prefix", scan)

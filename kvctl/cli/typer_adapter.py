@@ -22,7 +22,7 @@ from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag, usage_h
 from kvctl.text.code_spans import protect_code_spans, restore_code
 from kvctl.text.dashes import find_substituted_dash
 from kvctl.text.durations import format_duration
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 HELP_WIDTH = 80
 _PARAGRAPH_WIDTH = HELP_WIDTH - 2
@@ -188,7 +188,7 @@ def _usage_error(
             return InvalidRequestError(dash.message, hint=dash.hint)
         from kvctl.cli.guesses.options import hint_for_option  # noqa: PLC0415 - only after a usage error
 
-        hint = hint_for_option(command, name, options, words)
+        hint: Hint = hint_for_option(command, name, options, words)
         return InvalidRequestError(f"unknown option {name}", hint=hint, rejected=name)
     if by_flag[name].kind is bool:
         return InvalidRequestError(

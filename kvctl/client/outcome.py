@@ -15,7 +15,7 @@ from __future__ import annotations
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
 from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import JoinedHints, Remedy, command_arguments
 from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
@@ -83,7 +83,7 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     if failed.kind == FailureKind.INDETERMINATE and (pending.is_update or not hint):
         hint = _indeterminate_hint(pending)
     if failed.sufficient_w:
-        hint = f"{hint}; {fast_write_advice(failed.sufficient_w)}"
+        hint = JoinedHints(hint, fast_write_advice(failed.sufficient_w))
     error = failure_error(failed, hint, writes=pending.writes)
     if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
         return IndeterminateError(

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Literal, NamedTuple, NoReturn, Self
 
 from kvctl.client.expiry import latest_expiry
 from kvctl.errors import ConflictError
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl_node.causality.causal_context import (
     CausalContext,
     Dot,
@@ -446,7 +446,9 @@ class GetResult:
     def _conflict_error(self) -> ConflictError:
         return ConflictError(
             f"key '{self.text}' has {len(self._live_siblings())} conflicting versions",
-            hint=f"run `{kvctl_command('resolve', self.text)}` to view and resolve them",
+            hint=Remedy(
+                "run {} to view and resolve them", command_arguments("resolve", [self.text])
+            ),
         )
 
     def _typed_value(self, representative: Sibling) -> bytes:

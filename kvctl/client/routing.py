@@ -260,7 +260,7 @@ class Router:
         if not (sent or pending.unanswered_by or pending.refusal):
             for connection in ordered:
                 if error := connection.open_error:
-                    return OpenFilesError(error.message, hint=error.hint)
+                    return OpenFilesError(error.message, hint=error._advice)
         if ordered:
             details = summarize_list(map(_describe, ordered))
         elif pending.via:

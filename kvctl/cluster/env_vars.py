@@ -16,6 +16,7 @@ from kvctl.gateway.runtime_state import read_runtime_state
 from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.ports import check_port
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl_node.errors import ConfigError
 
 
@@ -36,14 +37,17 @@ def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
             if (reported := read_runtime_state(directory, kind)) and not reported.uses(secret):
                 raise NodeStartError(
                     f"the {kind.label}'s {kind.secret_name} has changed since the gateway started",
-                    hint=f"run `kvctl -c {directory.name} gateway {kind.name}` to apply it",
+                    hint=Remedy("run {} to apply it", ("-c", directory.name, "gateway", kind.name)),
                 )
             environment |= kind.environment(settings.port, secret)
         elif (path := kind.settings_path(directory)).exists():
             raise ConfigError(
                 f"cannot read the {kind.label}'s settings in {path}",
-                hint=f"run `kvctl -c {directory.name} gateway {kind.name}` to replace them, or "
-                f"`kvctl -c {directory.name} gateway off {kind.name}` to disable the gateway",
+                hint=Remedy(
+                    "run {} to replace them, or {} to disable the gateway",
+                    ("-c", directory.name, "gateway", kind.name),
+                    ("-c", directory.name, "gateway", "off", kind.name),
+                ),
             )
     return environment
 
@@ -51,12 +55,12 @@ def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
 def _not_running_error(cluster: str, kind: GatewayKind[Any], port: int) -> NodeStartError:
     """Build the error for a gateway that is down, naming any process that holds its port."""
     message = f"the {kind.label} of cluster {cluster!r} is not running"
-    remedy = f"run `kvctl -c {cluster} {kind.start_command}` to start it"
+    gateway = ("-c", cluster, "gateway")
+    remedy = Remedy("run {} to start it", ("-c", cluster, *kind.start_command))
     try:
         check_port(HOST, port, kind.label)
     except PortTakenError as error:
         message += f": {error.message}"
-        remedy = f"run `kvctl -c {cluster} gateway {kind.name} --port PORT` to use another port"
-    return NodeStartError(
-        message, hint=f"{remedy}, or `kvctl -c {cluster} gateway off {kind.name}` to disable it"
-    )
+        remedy = Remedy("run {} to use another port", (*gateway, kind.name, "--port", "PORT"))
+    disable = Remedy("{} to disable it", (*gateway, "off", kind.name))
+    return NodeStartError(message, hint=JoinedHints(remedy, disable, separator=", or "))

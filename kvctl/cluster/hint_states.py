@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from kvctl.health.assessment import Assessment
 from kvctl.health.lateness import describe_late_node
 from kvctl.health.links import describe_unreachable_links
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.admin_messages import HINTS_CORRUPT, HINTS_UNACKNOWLEDGED, HintQueueRow
 from kvctl_node.protocol.link_fault import Link
@@ -54,22 +55,24 @@ _REASONS = {
     HintState.CORRUPT: "the hinted records are corrupt on {holder}",
     HintState.DELIVERING: "{holder} is sending the hints to {target}",
 }
-_FREE_SPACE = "free some disk space, or run `kvctl heal` if a fault filled the disk"
-_FIND_SILENT = "run `kvctl status` to find the nodes to start or resume"
-_FLUSHES = "run `kvctl logs` to check for flush errors"
-REMEDIES: Mapping[str, str] = {
+_FREE_SPACE = Remedy("free some disk space, or run {} if a fault filled the disk", ("heal",))
+_FIND_SILENT = Remedy("run {} to find the nodes to start or resume", ("status",))
+_FLUSHES = Remedy("run {} to check for flush errors", ("logs",))
+REMEDIES: Mapping[str, Remedy] = {
     HintState.STALE: _FIND_SILENT,
-    HintState.HELD: "run `kvctl hints release` to resume delivery",
+    HintState.HELD: Remedy("run {} to resume delivery", ("hints", "release")),
     HintState.TARGET_DOWN: _FIND_SILENT,
-    HintState.UNREACHABLE: "run `kvctl faults` or `kvctl gossip` to find the broken links",
-    HintState.TARGET_LATE: "run `kvctl faults` to look for a slow disk or a slow link",
+    HintState.UNREACHABLE: Remedy(
+        "run {} or {} to find the broken links", ("faults",), ("gossip",)
+    ),
+    HintState.TARGET_LATE: Remedy("run {} to look for a slow disk or a slow link", ("faults",)),
     HintState.TARGET_FULL: _FREE_SPACE,
     HintState.TARGET_BUSY: _FLUSHES,
-    HintState.UNACKNOWLEDGED: "run `kvctl faults` to look for a lossy link or a slow disk",
+    HintState.UNACKNOWLEDGED: Remedy("run {} to look for a lossy link or a slow disk", ("faults",)),
     HintState.HOLDER_FULL: _FREE_SPACE,
     HintState.HOLDER_BUSY: _FLUSHES,
-    HintState.CORRUPT: "run `kvctl repair` to replace the corrupt records",
-    HintState.DELIVERING: "run `kvctl handoff` again, or with a longer --timeout",
+    HintState.CORRUPT: Remedy("run {} to replace the corrupt records", ("repair",)),
+    HintState.DELIVERING: Remedy("run {} again, or with a longer --timeout", ("handoff",)),
 }
 """What the user can do about a queue in each state."""
 

@@ -162,7 +162,7 @@ class Replicas:
                     on_progress(rows)
             except WaitTimeoutError as error:
                 message = error.message + timeout_clause(self._directory)
-                raise WaitTimeoutError(message, error.hint) from error
+                raise WaitTimeoutError(message, error._advice) from error
         return tuple(rows.values())
 
     def _replica_sets(self, nodes: AdminClient, dc: str) -> Sequence[Sequence[str]]:

@@ -7,10 +7,11 @@ from typing import Any
 
 from textual.app import App
 
-from kvctl.dashboard.shell_commands import ShellCommands, as_mentions
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.status_bar import PageHint, StatusBar
 from kvctl.engine.capabilities import UnsupportedError
+from kvctl.text.command_hints import as_mentions
 from kvctl_node.errors import Hint, StoreError
 
 RUN_IN_SHELL = "run this command in a shell"

@@ -6,8 +6,9 @@ from kvctl.demos.output_selectors import compile_pattern
 from kvctl.demos.step import Step
 from kvctl.demos.step_rules import check_output_fields
 from kvctl.demos.variables import check_name
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config.suggestions import did_you_mean
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, Hint
 
 _RESULT_FIELDS = ("exit", "check", "require", "let", "extract", "show", "check_json")
 
@@ -55,7 +56,9 @@ class WorkloadRules:
         if command not in ("bench", "exec"):
             raise ConfigError(
                 "`background` needs a `kvctl bench` or `kvctl exec` command",
-                hint="run any other command as a program, as in `kvctl exec -- kvctl watch`",
+                hint=Remedy(
+                    "run any other command as a program, as in {}", ("exec", "--", "kvctl", "watch")
+                ),
             )
         check_name(step.background, "workload")
         if step.background in self._running:
@@ -99,7 +102,7 @@ def check_cleanup_step(step: Step) -> None:
     """Raise `ConfigError` if a `[[finally]]` step has a field that cleanup would ignore."""
     fields: tuple[str, ...] = ("background", "ready", "sample", "since", "stop", "wait")
     _reject(step, fields, "in [[finally]]", "remove it; every workload is stopped before cleanup")
-    _reject(step, ("sleep",), "in [[finally]]", "wait for a condition with `kvctl wait`")
+    _reject(step, ("sleep",), "in [[finally]]", Remedy("wait for a condition with {}", ("wait",)))
     fields = ("check", "require", "within", "let", "save_context", "engine")
     _reject(step, fields, "in [[finally]]", "move it to a [[step]]; cleanup runs only with -c")
 
@@ -119,6 +122,6 @@ def _check_since(step: Step) -> None:
         )
 
 
-def _reject(step: Step, fields: tuple[str, ...], where: str, hint: str = "remove it") -> None:
+def _reject(step: Step, fields: tuple[str, ...], where: str, hint: Hint = "remove it") -> None:
     if found := step.fields_set(*fields):
         raise ConfigError(f"`{found[0]}` cannot be used {where}", hint=hint)

@@ -7,8 +7,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.engine.caller import Caller
-from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.engine.capabilities import Capability, UnsupportedError, describe_usage
 from kvctl.errors import ClusterNotFoundError
+from kvctl.text.command_hints import Words
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -68,15 +69,20 @@ class Engine(ABC):
     capabilities: frozenset[Capability]
     """The supported features. They may depend on the cluster, such as on who started it."""
 
-    def require(self, capability: Capability, usage: str = "") -> None:
-        """Raise `UnsupportedError` if a capability is missing. `usage` names what needs it."""
+    def require(self, capability: Capability, usage: str | Words = "") -> None:
+        """Raise `UnsupportedError` if a capability is missing.
+
+        `usage` is what needs it: a command's words, or a phrase such as "a TTL".
+        """
         if capability not in self.capabilities:
             raise self.unsupported(capability.value, usage)
 
-    def unsupported(self, feature: str, usage: str = "") -> UnsupportedError:
+    def unsupported(self, feature: str, usage: str | Words = "") -> UnsupportedError:
         """Return the error for a feature that this engine lacks."""
         problem = f"{self.label} does not support {feature}"
-        return UnsupportedError(f"cannot use {usage}: {problem}" if usage else problem)
+        return UnsupportedError(
+            f"cannot use {describe_usage(usage)}: {problem}" if usage else problem
+        )
 
     def _missing(self, capability: Capability) -> UnsupportedError:
         return self.unsupported(capability.value)

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from enum import Enum
 
+from kvctl.text.command_hints import Words, command_line
 from kvctl_node.errors import InvalidRequestError
 
 
 class UnsupportedError(InvalidRequestError):
     """The cluster's engine lacks a capability that the command needs (exit code 2)."""
+
+
+def describe_usage(usage: str | Words) -> str:
+    """Return the name of what needs a capability, in backticks if it is a command."""
+    return usage if isinstance(usage, str) else f"`{command_line(usage)}`"
 
 
 class Capability(Enum):

@@ -21,12 +21,12 @@ from typing import Any, NamedTuple, get_type_hints
 import msgspec
 
 from kvctl.errors import ContradictionError
-from kvctl.text.command_hints import quote_prefixes
+from kvctl.text.command_hints import Remedy, quote_prefixes
 from kvctl.text.node_names import join_with_and
 from kvctl_node.config import AutoscaleConfig, ClusterConfig, QuorumConfig
 from kvctl_node.config.fixed_settings import second_cluster_hint
 from kvctl_node.config.parsing import is_integer
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 DURABILITY = "storage.durability"
 APPLIED_AT_START = frozenset(
@@ -76,23 +76,29 @@ EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": DURABILITY}
 """The full names of the settings that `kvctl config explain` can vary, by command-line name."""
 _GENERATED_FIELDS = ("cluster_id", "former_clusters", "made_at", "ports_chosen")
 
-SET_LIVE_HINT = "run `kvctl config set NAME=VALUE` to change it without a restart"
-SET_AT_START_HINT = "run `kvctl config set NAME=VALUE` and restart the nodes to change it"
-IMMUTABLE_HINT = (
-    "create a second cluster with `kvctl -c NAME up`; this setting is fixed at creation"
+SET_LIVE_HINT = Remedy("run {} to change it without a restart", ("config", "set", "NAME=VALUE"))
+SET_AT_START_HINT = Remedy(
+    "run {} and restart the nodes to change it", ("config", "set", "NAME=VALUE")
 )
-PREFIXES_HINT = (
-    "move to a second cluster: run `kvctl backup DIR`, `kvctl -c NAME up --linearizable PREFIX` "
-    "and `kvctl -c NAME restore DIR`"
+IMMUTABLE_HINT = Remedy(
+    "create a second cluster with {}; this setting is fixed at creation", ("-c", "NAME", "up")
 )
-RESIZE_HINT = "run `kvctl node add` or `kvctl node rm NODE` to resize the cluster"
-CAPACITY_HINT = "run `kvctl node set NODE --capacity C` to change it without downtime"
+PREFIXES_HINT = Remedy(
+    "move to a second cluster: run {}, {} and {}",
+    ("backup", "DIR"),
+    ("-c", "NAME", "up", "--linearizable", "PREFIX"),
+    ("-c", "NAME", "restore", "DIR"),
+)
+RESIZE_HINT = Remedy("run {} or {} to resize the cluster", ("node", "add"), ("node", "rm", "NODE"))
+CAPACITY_HINT = Remedy(
+    "run {} to change it without downtime", ("node", "set", "NODE", "--capacity", "C")
+)
 _GENERATED_HINT = "remove the setting from the file; it is assigned automatically"
-_STOP_FIRST_HINT = (
-    "run `kvctl down`, then repeat this command; nodes read this setting only at startup"
+_STOP_FIRST_HINT = Remedy(
+    "run {}, then repeat this command; nodes read this setting only at startup", ("down",)
 )
 _NAME_HINT = "remove the name from the file, or select that cluster with -c"
-_HINTS = {
+_HINTS: dict[str, Hint] = {
     "name": _NAME_HINT,
     "linearizable": PREFIXES_HINT,
     "capacity": CAPACITY_HINT,
@@ -109,7 +115,7 @@ class ConfigDifference(NamedTuple):
     """The field or option, such as `repair.keys_per_s`, `partitions`, `n2.zone` or `--zone n2`."""
     actual: object
     requested: object
-    hint: str
+    hint: Hint
     """The hint to show if the change is rejected."""
 
     def to_error(self, cluster: str, *, why: str = "") -> ContradictionError:
@@ -122,7 +128,7 @@ class ConfigDifference(NamedTuple):
         )
 
 
-def fixed_setting_hint(field: str, value: object) -> str:
+def fixed_setting_hint(field: str, value: object) -> Hint:
     """Return the hint for an attempt to change a setting that is fixed at creation."""
     is_identity = field in ("name", "members_changed", *_GENERATED_FIELDS)
     if is_identity or field.startswith(("nodes.", "replicas.")):

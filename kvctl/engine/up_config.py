@@ -27,7 +27,7 @@ from kvctl.engine.config_diff import (
 )
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError
-from kvctl.text.command_hints import quote_prefixes
+from kvctl.text.command_hints import JoinedHints, quote_prefixes
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.config.data_centers import default_dc_replicas, majority, quorum_size
@@ -223,7 +223,9 @@ def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral
         if requested is not None and requested != actual:
             raise ContradictionError(
                 f"cluster {config.name!r} {_describe_conflict(option, actual, requested)}",
-                hint=f"omit {option.split()[0]} to keep the current value, or {hint}",
+                hint=JoinedHints(
+                    f"omit {option.split()[0]} to keep the current value", hint, separator=", or "
+                ),
             )
     if options.config is not None:
         requested = overlay(options.config, options)

@@ -24,6 +24,7 @@ from kvctl.gateway.settings import (
     save_settings,
 )
 from kvctl.paths import ClusterDirectory
+from kvctl.text.command_hints import Remedy
 from kvctl.text.install_hints import extra_hint
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.storage.disk import durable_file
@@ -48,7 +49,7 @@ class GatewayKind(ABC, Generic[SettingsT]):
     running gateway is found by its flag."""
     secret_name: str
     """The term for the credential that clients send."""
-    start_command: str
+    start_command: tuple[str, ...]
     """The kvctl arguments that start the gateway with its saved settings."""
     probe: bytes
     """A request that a working gateway responds to without credentials."""
@@ -151,11 +152,12 @@ class GatewayKind(ABC, Generic[SettingsT]):
         try:
             self._read_secret(path)
         except ConfigError as error:
-            hint = (
-                f"correct the file, or run `kvctl gateway {self.name} --reset-auth` to use a "
-                f"generated {self.secret_name}"
+            hint = Remedy(
+                "correct the file, or run {} to use a generated {secret_name}",
+                ("gateway", self.name, "--reset-auth"),
+                secret_name=self.secret_name,
             )
-            raise ConfigError(error.message, hint=error.hint or hint) from error
+            raise ConfigError(error.message, hint=error._advice or hint) from error
 
     @abstractmethod
     def secret_file(self, settings: SettingsT) -> str | None:
@@ -184,7 +186,7 @@ class _Redis(GatewayKind[GatewaySettings]):
     label = "Redis gateway"
     sidecar = "gateway"
     secret_name = "password"
-    start_command = "up --redis"
+    start_command = ("up", "--redis")
     probe = b"PING\r\n"
     settings_type = GatewaySettings
 
@@ -206,8 +208,10 @@ class _Redis(GatewayKind[GatewaySettings]):
         if settings.scripts and not settings.auth:
             raise ConfigError(
                 "Lua scripts require a password",
-                hint="run `kvctl gateway redis --scripts --reset-auth` to generate one, or add "
-                "--no-scripts",
+                hint=Remedy(
+                    "run {} to generate one, or add --no-scripts",
+                    ("gateway", "redis", "--scripts", "--reset-auth"),
+                ),
             )
 
     def trusts_owner(self, settings: GatewaySettings) -> bool:
@@ -230,7 +234,7 @@ class _Http(GatewayKind[HttpGatewaySettings]):
     label = "HTTP gateway"
     sidecar = "http-gateway"
     secret_name = "token"
-    start_command = "up"
+    start_command = ("up",)
     probe = (
         "GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
         f"{POLL_ONLY_HEADER}: 1\r\n\r\n"

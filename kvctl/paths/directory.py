@@ -16,6 +16,7 @@ from kvctl.errors import (
     WrongEngineError,
 )
 from kvctl.paths.format_marker import FormatMarker, MadeAt
+from kvctl.text.command_hints import Remedy
 from kvctl_node import VERSION, is_later
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.forced_removals import REMOVALS_FILE, Removals
@@ -160,8 +161,12 @@ class ClusterDirectory:
             raise CopiedClusterError(
                 f"{self.path} was copied from {MadeAt.parse(config.made_at).path} and still uses "
                 "the encryption keys and ports of that cluster",
-                hint=f"run `kvctl -c {self.name} up` to make it an independent cluster, or "
-                "`kvctl inspect KEY` to read it without changing it",
+                hint=Remedy(
+                    "run {} to make it an independent cluster, or {} to read it without "
+                    "changing it",
+                    ("-c", self.name, "up"),
+                    ("inspect", "KEY"),
+                ),
             )
         return config
 
@@ -207,8 +212,11 @@ class ClusterDirectory:
             if not self.exists():
                 raise ClusterNotFoundError(
                     f"cluster {self.name!r} does not exist",
-                    hint=f"run `kvctl -c {self.name} up` to create it, or `kvctl ls` to list "
-                    "clusters",
+                    hint=Remedy(
+                        "run {} to create it, or {} to list clusters",
+                        ("-c", self.name, "up"),
+                        ("ls",),
+                    ),
                 ) from error
             error.hint = hint_if_denied(error.__cause__, self.config_path) or error.hint
             if is_later(self.written_by()):

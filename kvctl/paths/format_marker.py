@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.errors import HomeError
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.errors import ConfigError
@@ -76,8 +77,11 @@ class FormatMarker(NamedTuple):
         if not is_integer(text.strip()):
             raise HomeError(
                 f"{self.path} does not contain a valid format version",
-                hint="run `kvctl doctor --fix` to rewrite the file with format version "
-                f"{self.current}",
+                hint=Remedy(
+                    "run {} to rewrite the file with format version {current}",
+                    ("doctor", "--fix"),
+                    current=self.current,
+                ),
             )
         return int(text)
 

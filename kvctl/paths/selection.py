@@ -12,6 +12,7 @@ from pathlib import Path
 from kvctl.errors import ClusterNotFoundError, HomeError
 from kvctl.paths.directory import HOME_HINT, ClusterDirectory
 from kvctl.paths.fixture_guard import UnnamedCluster, reject_guarded_selection, selection_in
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config import NAME_PATTERN, ClusterConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
@@ -159,5 +160,7 @@ def open_cluster(
     name = choose_cluster(requested, home)
     directory = cluster_directory(name, home)
     if not requested and not directory.exists() and not cluster_names(home):
-        raise ClusterNotFoundError("no cluster exists yet", hint="run `kvctl up` to create one")
+        raise ClusterNotFoundError(
+            "no cluster exists yet", hint=Remedy("run {} to create one", ("up",))
+        )
     return directory, directory.load_copy() if accept_copy else directory.load()

@@ -34,6 +34,7 @@ from kvctl.errors import OutputError
 from kvctl.terminal.streams import ReaderGoneError, print_error, silence_stdout, wrap_for_stream
 from kvctl.text.escaping import escape_character, escape_unprintable, escape_unprintable_json
 from kvctl.text.plural import pluralize
+from kvctl_node.errors import Hint
 
 VALUE_PREVIEW_CHARS = 80
 """The maximum number of characters of a value that a listing shows on a terminal."""
@@ -126,7 +127,7 @@ class Output:
         *,
         quiet: bool = False,
         color: bool = True,
-        rewrite_message: Callable[[str], str] = str,
+        rewrite_message: Callable[[Hint], str] = str,
     ) -> None:
         """Set up the output.
 
@@ -299,12 +300,12 @@ class Output:
         else:
             self.line(text)
 
-    def note(self, message: str) -> None:
+    def note(self, message: Hint) -> None:
         """Print a status message to stderr, unless `-q` was given."""
         if not self.quiet:
             print_error(self._rewrite_message(message))
 
-    def note_if_table(self, message: str) -> None:
+    def note_if_table(self, message: Hint) -> None:
         """Print a status message, but only if the output format is `table`.
 
         Scripts rely on the exit code instead.
@@ -317,12 +318,12 @@ class Output:
         for sentence in sentences:
             print_error(self._rewrite_message(sentence))
 
-    def warn(self, message: str, hint: str = "") -> None:
+    def warn(self, message: str, hint: Hint = "") -> None:
         """Print a warning and an optional hint to stderr, even with `-q`."""
         self._flush_batch()  # A warning follows the line that it is about.
         print_error(self._rewrite_message(f"warning: {message}"))
         if hint:
-            print_error(self._rewrite_message(f"hint: {hint}"))
+            print_error(f"hint: {self._rewrite_message(hint)}")
 
     def format_count(self, count: int) -> str:
         """Format an integer cell, with thousands separators only in the `table` format."""

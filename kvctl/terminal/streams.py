@@ -22,14 +22,14 @@ from typing import BinaryIO, TextIO
 from kvctl.terminal.display import terminal_width
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.wrap import wrap_text
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 
 class ReaderGoneError(Exception):
     """The stdout pipe was closed by its reader. Stdout has already been redirected to /dev/null."""
 
 
-def open_stdin(tty_message: str, hint: str) -> BinaryIO:
+def open_stdin(tty_message: str, hint: Hint) -> BinaryIO:
     """Return standard input as a binary stream.
 
     Raises `InvalidRequestError` with `hint` if stdin is closed or is a terminal. For a terminal,

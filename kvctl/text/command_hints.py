@@ -3,33 +3,43 @@
 A suggested command must work when pasted into a shell. Keys are quoted, and operands that start
 with a dash follow `--`. If the running command selected its cluster with `-c`, the suggestion does
 too, since it would otherwise target a different cluster. A command is never truncated.
+
+A `Remedy` has its commands as words. Other advice is text, such as a node's hint, a log line or a
+sentence in a recording. There, every `kvctl` command in backticks counts as advice, whatever words
+surround it, and any stored data must be quoted. A text that only mentions a command writes it
+without the word `kvctl`, as in "paused by `hints hold`".
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from kvctl.text.escaping import shell_join
+from kvctl_node.errors import Hint
 
-CLUSTERLESS_COMMANDS = frozenset(
-    {"ls", "doctor", "demo", "run", "completion", "help", "version", "schema"}
+STANDALONE_COMMANDS = frozenset(
+    {"ls", "demo", "run", "lab", "completion", "help", "version", "schema", "--help", "--version"}
 )
-"""Commands that do not target a single cluster, or that create their own."""
-STANDALONE_COMMANDS = (CLUSTERLESS_COMMANDS | {"lab", "--help", "--version"}) - {"doctor"}
-"""The commands that touch no existing cluster. `doctor` examines all of them."""
+"""The commands that touch no existing cluster."""
+CLUSTERLESS_COMMANDS = STANDALONE_COMMANDS | {"doctor"}
+"""The commands that need no `-c`. `doctor` examines every cluster."""
 
 NO_WILDCARDS = "wildcards are not supported: `*` in a prefix matches only itself"
 """The error in front of a suggestion to list keys by a literal prefix."""
 
 QUOTED = r"""(?<!\w)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*")"""
 """Pattern for a shell-quoted string. An apostrophe after a letter (node's) does not start one."""
+CODE_SPAN = rf"`(?:{QUOTED}|[^`])*+`"
+"""Pattern for text in backticks. A quoted key in it may contain more backticks."""
 
-# This pattern is compiled on first use, because every command imports this module.
-_QUOTED_OR_COMMAND = rf"""(?x)
-        {QUOTED}  # may hold a key that looks like a command
-        | (?<![\w/.=-])kvctl\ (?=(?P<name>[a-z]+)\b(?!\ --target\ ))
-    """
+# These patterns are compiled on first use, because every command imports this module. Each also
+# matches quoted strings, in order to skip a key that looks like a command.
+_SPAN = rf"{QUOTED}|(?P<code>{CODE_SPAN})"
+_INVOCATION = rf"{QUOTED}|(?:(?<=[`(])|(?<=[&|;] ))kvctl (?=(?P<name>[\w-]++)(?! --target ))"
+
+Words = tuple[str, ...] | list[str]
+"""The arguments that follow `kvctl`. Unlike `Sequence[str]`, this type excludes a single string."""
 
 
 def command_arguments(
@@ -39,11 +49,6 @@ def command_arguments(
     if any(argument.startswith("-") for argument in arguments):
         return (*name.split(), *options, "--", *arguments)
     return (*name.split(), *arguments, *options)
-
-
-def kvctl_command(name: str, *operands: str, options: Sequence[str] = ()) -> str:
-    """Return the shell-quoted command `kvctl NAME OPERANDS OPTIONS`."""
-    return shell_join("kvctl", *command_arguments(name, operands, options))
 
 
 def quote_prefixes(prefixes: Iterable[str]) -> str:
@@ -61,53 +66,93 @@ def command_line(words: Sequence[str], cluster: str = "") -> str:
     return shell_join("kvctl", *cluster_arguments(cluster), *words)
 
 
+def cluster_arguments(cluster: str) -> tuple[str, ...]:
+    """Return the arguments `-c CLUSTER`, or an empty tuple if `cluster` is empty."""
+    return ("-c", cluster) if cluster else ()
+
+
 class Remedy:
     """Advice to run `kvctl` commands, each of which stays a list of words until it is displayed.
 
-    `wording` has a `{}` for each command, as in `Remedy("run {} to start it", ("start", "n1"))`.
-    `lead` is a clause in front of that, which is displayed even if the commands are not.
+    `wording` has a `{}` for each command, as in `Remedy("run {} to start it", ("start", "n1"))`,
+    and a named field for each of the `facts`, which are displayed as they are. `lead` is a clause
+    in front of that, which is displayed even if the commands are not.
     """
 
-    def __init__(self, wording: str, *commands: Sequence[str], lead: str = "") -> None:
-        self.wording, self.commands, self.lead = wording, commands, lead
+    def __init__(self, wording: str, /, *commands: Words, lead: str = "", **facts: object) -> None:
+        self.wording, self.commands, self.lead, self.facts = wording, commands, lead, facts
 
     def for_cluster(self, cluster: str | None) -> str:
-        """Return the advice, with `-c CLUSTER` in each command that targets a cluster.
-
-        Pass "" to omit that option. Pass None if no shell can reach the cluster, in which case the
-        result is only `lead`, unless the advice can be followed anyway.
-        """
-        if cluster is None and any(words[0] not in STANDALONE_COMMANDS for words in self.commands):
+        """Return the advice as `format_hint` does, or only `lead` if it cannot be followed."""
+        lines = [_line_for_cluster(words, cluster) for words in self.commands]
+        if not all(lines):
             return self.lead
-        lines = (
-            command_line(words, "" if words[0] in CLUSTERLESS_COMMANDS else cluster or "")
-            for words in self.commands
-        )
-        advice = self.wording.format(*(f"`{line}`" for line in lines))
+        advice = self.wording.format(*(f"`{line}`" for line in lines), **self.facts)
         return f"{self.lead}; {advice}" if self.lead else advice
 
     def __str__(self) -> str:
         return self.for_cluster("")
 
 
-def cluster_arguments(cluster: str) -> tuple[str, ...]:
-    """Return the arguments `-c CLUSTER`, or an empty tuple if `cluster` is empty."""
-    return ("-c", cluster) if cluster else ()
+def _line_for_cluster(words: Sequence[str], cluster: str | None) -> str:
+    name = "" if "--target" in words[1:2] else words[0]
+    if cluster is None and _needs_cluster(name):
+        return ""
+    return command_line(words, cluster if cluster and _needs_option(name) else "")
 
 
-def add_cluster_option(text: str, cluster: str | None, command_names: Sequence[str]) -> str:
-    """Insert `-c CLUSTER` into each kvctl command in `text`, unless `cluster` is None.
+def _needs_cluster(name: str | None) -> bool:
+    return bool(name) and name not in STANDALONE_COMMANDS
 
-    `command_names` distinguishes commands from prose such as "kvctl keeps it". Commands that
-    already select a cluster, or start with `--target`, are left unchanged.
+
+def _needs_option(name: str | None) -> bool:
+    return bool(name) and name != "-c" and name not in CLUSTERLESS_COMMANDS
+
+
+class JoinedHints:
+    """Several hints in one line. Those that are empty, or cannot be followed, are omitted."""
+
+    def __init__(self, *hints: Hint, separator: str = "; ") -> None:
+        self.hints, self.separator = hints, separator
+
+    def for_cluster(self, cluster: str | None) -> str:
+        return self.separator.join(
+            filter(None, (format_hint(hint, cluster) for hint in self.hints))
+        )
+
+    def __str__(self) -> str:
+        return self.for_cluster("")
+
+    def __bool__(self) -> bool:
+        return any(self.hints)
+
+
+def format_hint(hint: Hint, cluster: str | None) -> str:
+    """Return the text of a hint, with `-c CLUSTER` in each command that targets a cluster.
+
+    Pass "" to omit that option. Pass None if no shell can reach the cluster, which omits the advice
+    that needs it.
     """
+    if not isinstance(hint, str):
+        return hint.for_cluster(cluster)
     if cluster is None:
-        return text
+        return hint if as_mentions(hint) == hint else ""
+    prefix = shell_join("kvctl", *cluster_arguments(cluster))
+    return _replace_program(hint, f"{prefix} ", _needs_option) if cluster else hint
 
-    def add_option(match: re.Match[str]) -> str:
-        name = match["name"]
-        if name is None or name in CLUSTERLESS_COMMANDS or name not in command_names:
-            return match[0]
-        return shell_join("kvctl", "-c", cluster) + " "
 
-    return re.sub(_QUOTED_OR_COMMAND, add_option, text)
+def as_mentions(text: str) -> str:
+    """Remove the word `kvctl` from each command that needs a cluster, so that it cannot be run."""
+    return _replace_program(text, "", _needs_cluster)
+
+
+def _replace_program(text: str, program: str, applies: Callable[[str | None], bool]) -> str:
+    """Replace `kvctl ` in each command of `text` for whose name `applies` returns True."""
+
+    def replace(invocation: re.Match[str]) -> str:
+        return program if applies(invocation["name"]) else invocation[0]
+
+    def rewrite(span: re.Match[str]) -> str:
+        return re.sub(_INVOCATION, replace, span[0]) if span["code"] else span[0]
+
+    return re.sub(_SPAN, rewrite, text) if "kvctl " in text else text

@@ -41,7 +41,7 @@ def split_pasted_script(text: str) -> list[str]:
             sources.append(strip_blanks(source.removesuffix(command.comment)))
     except InvalidRequestError as error:
         message = f"nothing was run; pasted line {reader.line_number}: {error.message}"
-        raise InvalidRequestError(message, hint=error.hint) from error
+        raise InvalidRequestError(message, hint=error._advice) from error
     return sources
 
 

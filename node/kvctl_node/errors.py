@@ -87,13 +87,16 @@ class StoreError(Exception):
     def __init__(self, message: str, hint: Hint = "", *, rejected: str | None = None) -> None:
         super().__init__(message)
         self.message = message
-        self.hint, self._first_hint = str(hint), hint
+        self._advice = hint  # the hint for a display, which may keep its commands as words
         self.rejected = rejected  # an unrecognized name or choice, for the CLI's hints
 
     @property
-    def _advice(self) -> Hint:
-        """The hint for a display, with its commands as words unless a caller has replaced it."""
-        return self._first_hint if self.hint == str(self._first_hint) else self.hint
+    def hint(self) -> str:
+        return str(self._advice)
+
+    @hint.setter
+    def hint(self, hint: Hint) -> None:
+        self._advice = hint
 
 
 class UnavailableError(StoreError):

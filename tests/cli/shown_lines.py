@@ -85,16 +85,32 @@ def _string_literals(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
     """Yield the location and text of each string literal, except docstrings."""
     for path in (path for package in packages for path in (ROOT / package).rglob("*.py")):
         source = path.read_text()
-        nodes = list(ast.walk(ast.parse(source))) if "kvctl " in source else []
+        nodes = list(ast.walk(ast.parse(source))) if re.search("kvctl |Remedy", source) else []
         skipped = {id(statement.value) for statement in nodes if isinstance(statement, ast.Expr)}
         file = path.relative_to(ROOT)
         for node in nodes:
             location = f"{file}:{getattr(node, 'lineno', 0)}"
-            if isinstance(node, ast.JoinedStr):
+            if isinstance(node, ast.Call) and ast.unparse(node.func) == "Remedy":
+                yield location, _remedy_text(node)
+            elif isinstance(node, ast.JoinedStr):
                 skipped.update(map(id, node.values))
                 yield location, "".join(map(_fstring_part, node.values))
             elif isinstance(node, ast.Constant) and id(node) not in skipped:
                 yield location, str(node.value)
+
+
+def _remedy_text(call: ast.Call) -> str:
+    """Return the wording of a `Remedy`, with those of its commands that are written in the call."""
+    wording, *commands = call.args
+    text = _fstring_part(wording)
+    for command in commands:
+        parts = map(_fstring_part, command.elts if isinstance(command, ast.Tuple) else [])
+        words = [
+            re.sub(r"\{\w+\}", PLACEHOLDER, word) for word in parts
+        ]  # A problem fills these in.
+        line = f"`{shlex.join(['kvctl', *words])}`"
+        text = text.replace("{}", line, 1) if "{}" in text else f"{text} {line}"
+    return text
 
 
 def _fstring_part(part: ast.expr) -> str:

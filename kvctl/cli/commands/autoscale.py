@@ -14,6 +14,7 @@ from kvctl.cluster.lifecycle.sidecars import autoscale_document
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 
 GROUP_HELP = """\
@@ -90,7 +91,11 @@ def status(run: Invocation) -> None:
     # The latest sample may predate the removal of the limit.
     is_held = document.host_cpu_max > 0 and read_state(directory).is_held_by_cpu
     if document.enabled and is_held and not run.out.is_json:
-        run.out.note("hint: run `kvctl config set autoscale.host_cpu_max=0` to lift the CPU limit")
+        run.out.note(
+            Remedy(
+                "hint: run {} to lift the CPU limit", ("config", "set", "autoscale.host_cpu_max=0")
+            )
+        )
 
 
 def _status_lines(state: AutoscaleDocument) -> Iterator[str]:

@@ -12,7 +12,7 @@ from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import Remedy
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.transfer.backup import overlapping_read_quorum, require_no_backup, write_backup
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -65,7 +65,8 @@ def backup(
             )
         except UnavailableError as error:
             if has_cause(error, FailureCause.SCAN_INCOMPLETE):
-                error.hint += f", or add `-r {r}` to back up without those writes"
+                lower = f"add `-r {r}` to back up without those writes"
+                error.hint = JoinedHints(error._advice, lower, separator=", or ")
             raise
     counts = (document.keys, document.siblings, document.bytes)
     row = (str(directory), *map(run.out.format_count, counts))

@@ -24,6 +24,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.reports import BenchInterval
 from kvctl.terminal.output import Output, OutputFormat, Table
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S
@@ -277,9 +278,9 @@ def _warn_about_rate(run: Invocation, report: BenchReport, rate: int) -> None:
 def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
     """Return the exit code, or raise the error or interrupt that ended the run early."""
     cleanup = run.suggest("bench", options=["--cleanup", "--run-id", f"{report.run_id:x}"])
-    keys_left = f"the benchmark keys are still in the store; run `{cleanup}` to delete them"
+    keys_left = Remedy("the benchmark keys are still in the store; run {} to delete them", cleanup)
     if report.interrupted:
-        run.out.note(f"interrupted; {keys_left}")
+        run.out.note(JoinedHints("interrupted", keys_left))
         raise KeyboardInterrupt
     if report.failure is not None:
         run.out.note(keys_left)

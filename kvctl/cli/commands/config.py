@@ -51,7 +51,7 @@ from kvctl.health.quorum_summary import describe_configured_sizes
 from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.command_hints import Remedy, quote_prefixes
+from kvctl.text.command_hints import JoinedHints, Remedy, quote_prefixes
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import join_with_and, split_list
 from kvctl.text.plural import pluralize
@@ -109,7 +109,7 @@ def check(
     try:
         config = _check_as_up_would(run, read_config_file(file))
     except (ConfigError, ContradictionError) as error:
-        raise CheckFailedError(error.message, hint=error.hint) from error
+        raise CheckFailedError(error.message, hint=error._advice) from error
     for warning in overlap_warnings(config):
         run.out.warn(warning)
     quorum = config.quorum
@@ -205,7 +205,7 @@ def _unknown_setting_error(name: str, known: Sequence[str]) -> InvalidRequestErr
     default_hint = (
         listing
         if len(known) <= _HINT_SETTINGS_MAX
-        else "run `kvctl config show` to list the settings"
+        else Remedy("run {} to list the settings", ("config", "show"))
     )
     hint = equivalent_hint(f"{name}=") or did_you_mean(name, known) or default_hint
     return InvalidRequestError(f"unknown setting {name!r}", hint=hint)
@@ -302,7 +302,9 @@ def edit(run: Invocation) -> ExitCode:
             shutil.rmtree(folder)
             raise
         saved = f"your edits are saved in {path}"
-        error.hint = f"{error.hint} ({saved})" if error.hint else saved
+        error.hint = (
+            JoinedHints(error._advice, f"({saved})", separator=" ") if error.hint else saved
+        )
         raise
     shutil.rmtree(folder)
     if not changed:
@@ -355,12 +357,16 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
         when = " (takes effect when each node restarts)" if name in needs_start else ""
         run.out.note(f"{name} changed from {setting_values(before)[name]} to {value}{when}")
     if needs_start:
-        run.out.note("hint: run `kvctl restart --all --rolling` to apply the change now")
+        run.out.note(
+            Remedy("hint: run {} to apply the change now", ("restart", "--all", "--rolling"))
+        )
     if change.unconfirmed:
         run.out.warn(
             f"{', '.join(change.unconfirmed)} did not confirm the new settings",
-            hint=f"run `kvctl restart {' '.join(change.unconfirmed)}` to apply them; nodes load "
-            "the saved settings at startup",
+            hint=Remedy(
+                "run {} to apply them; nodes load the saved settings at startup",
+                ("restart", *change.unconfirmed),
+            ),
         )
     if settings.keys() & {"quorum.r", "quorum.w"} and (note := ignored_quorums_note(before.level)):
         run.out.note(note)
@@ -369,7 +375,9 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
             f"R+W = {quorum.r + quorum.w} > N = {quorum.n} applies only to new writes; reads can "
             "miss earlier writes until the replicas converge"
         )
-        run.out.note("hint: run `kvctl wait converged` to wait until the replicas have converged")
+        run.out.note(
+            Remedy("hint: run {} to wait until the replicas have converged", ("wait", "converged"))
+        )
     sets_quorum = any(name.startswith("quorum.") for name in settings)
     if sets_quorum:
         after = msgspec.structs.replace(before, quorum=quorum)
@@ -396,7 +404,7 @@ def _apply_to_server(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
     run.out.action_result(change, Table(("SETTING", "VALUE"), rows))
     if change.at_start and run.engine.running_nodes():
         run.out.note("the change takes effect when each node restarts")
-        run.out.note(run.with_cluster_option("hint: run `kvctl restart --all` to apply it now"))
+        run.out.note(Remedy("hint: run {} to apply it now", ("restart", "--all")))
     return ExitCode.DONE
 
 

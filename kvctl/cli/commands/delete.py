@@ -26,7 +26,8 @@ from kvctl.cli.stdin_arguments import reject_dash
 from kvctl.cli.suggestions import usage_hint
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl_node.errors import InvalidRequestError
+from kvctl.text.command_hints import Remedy
+from kvctl_node.errors import Hint, InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient, PutResult
@@ -89,12 +90,12 @@ def delete(
     check_mutually_exclusive(prefix=key_prefix, explain=explain)
     if key_prefix is not None:
         if key is not None:
-            hint = ""
+            hint: Hint = ""
             if key_prefix == b"--":
                 hint = "put `--prefix -- PREFIX` last, after all other options"
             elif key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
                 options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
-                hint = f"run `{run.suggest('del', options=options)}` to match keys by prefix"
+                hint = Remedy("run {} to match keys by prefix", run.suggest("del", options=options))
             raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
         _delete_prefix(run, key_prefix, at, {"w": w, "mode": mode, "via": via}, dry_run=dry_run)
         return ExitCode.DONE
@@ -170,4 +171,6 @@ def _show_delete(
     else:
         run.out.note_if_table(f"key '{result.text}' not found; nothing to delete")
         if result.text in run.engine.config.names:  # `kvctl rm n5` may have meant the node.
-            run.out.note(f"hint: run `kvctl node rm {result.text}` to remove the node of that name")
+            run.out.note(
+                Remedy("hint: run {} to remove the node of that name", ("node", "rm", result.text))
+            )

@@ -17,7 +17,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.schemas.data import DeletePrefixDocument
 from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, context_for_delete, delete_keys
@@ -96,8 +96,8 @@ def delete_prefix(
     has_contexts = Capability.SIBLINGS in run.engine.capabilities
     backpressure = backpressure_for(run, client, options["w"])
     deletion = PrefixDeletion(client, options, backpressure, has_contexts=has_contexts)
-    scan = kvctl_command("scan", fsdecode(prefix), options=["--keys-only"])
-    hint = f"run `{scan}` to list the remaining keys, or repeat this command to delete them"
+    scan = command_arguments("scan", [fsdecode(prefix)], ["--keys-only"])
+    hint = Remedy("run {} to list the remaining keys, or repeat this command to delete them", scan)
     try:
         with Progress("deleted", enabled=not run.out.quiet, unit="key") as progress:
             pages = pages_of(client.scan(prefix, keys_only=True, via=options["via"]))

@@ -12,7 +12,7 @@ from kvctl.engine.node_selectors import check_names
 from kvctl.schemas.data import DeleteKeysDocument
 from kvctl.terminal.output import escape_line
 from kvctl.terminal.streams import print_error
-from kvctl.text.command_hints import Remedy, kvctl_command
+from kvctl.text.command_hints import JoinedHints, Remedy, command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, delete_keys
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 _SINGLE_KEY_OPTIONS = ("context", "if_revision", "if_value", "explain", "trace")
 _OTHER_COMMANDS = {
-    **dict.fromkeys(("node", "nodes"), "use `kvctl node rm` to remove a node"),
-    "cluster": "run `kvctl -c NAME down --purge` to delete a cluster",
+    **dict.fromkeys(("node", "nodes"), Remedy("use {} to remove a node", ("node", "rm"))),
+    "cluster": Remedy("run {} to delete a cluster", ("-c", "NAME", "down", "--purge")),
 }
 """The hint for each first argument that shows that the user is not deleting keys."""
 _OPTION_NAMES = {
@@ -47,7 +47,8 @@ def check_arguments(run: Invocation) -> None:
         hints = _OPTION_NAMES if position else _OPTION_NAMES | _OTHER_COMMANDS
         if hint := hints.get(word.lower()):
             raise InvalidRequestError(
-                f"ambiguous argument {word!r}", hint=f"{hint}, or put `--` before the keys"
+                f"ambiguous argument {word!r}",
+                hint=JoinedHints(hint, "put `--` before the keys", separator=", or "),
             )
 
 
@@ -67,8 +68,8 @@ def delete_several(
     _report(run, keys, errors)
     words = run.words_before_separator("key", "other_keys")
     if words and all(word in nodes for word in words):
-        remove = kvctl_command("node rm", *words)
-        run.out.note(f"hint: run `{remove}` to remove the nodes of those names")
+        remove = command_arguments("node rm", words)
+        run.out.note(Remedy("hint: run {} to remove the nodes of those names", remove))
 
 
 def _check_keys(client: KeyValueClient, keys: Sequence[bytes]) -> None:

@@ -8,6 +8,7 @@ from kvctl.cli.confirm import require_name_if_ephemeral, require_named_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 
 
@@ -41,6 +42,12 @@ def down(
     elif report.purged:
         run.out.note(f"stopped and deleted cluster {report.cluster!r}")
     elif report.stopped or report.killed:
-        run.out.note(f"stopped cluster {report.cluster!r}; run `kvctl up` to start it again")
+        run.out.note(
+            Remedy(
+                "stopped cluster {cluster!r}; run {} to start it again",
+                ("up",),
+                cluster=report.cluster,
+            )
+        )
     else:
         run.out.note(f"cluster {report.cluster!r} was not running")

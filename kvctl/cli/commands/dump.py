@@ -18,6 +18,7 @@ from kvctl.client.scans import pages_of, sorted_pages
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
+from kvctl.text.command_hints import Remedy, command_line
 from kvctl.text.escaping import shell_join
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import is_store_url, printable_url
@@ -141,13 +142,17 @@ def _reject_mistaken_prefix(run: Invocation, prefix: bytes) -> None:
         command = run.suggest("dump", *filter(None, [text.partition("*")[0]]))
         raise InvalidRequestError(
             f"no key has the prefix '{text}', in which * is not a wildcard",
-            hint=f"run `{command}` to export every key that starts with the text before it, or "
-            "put `--` before the prefix if you mean the character",
+            hint=Remedy(
+                "run {} to export every key that starts with the text before it, or put `--` "
+                "before the prefix if you mean the character",
+                command,
+            ),
         )
     if _is_file_name(text):
         raise InvalidRequestError(
             f"no file was written: '{text}' is read as a key prefix, and no key has it",
-            hint=f"run `{run.suggest('dump')} > {shell_join(text)}` to export to that file",
+            hint=f"run `{command_line(run.suggest('dump'))} > {shell_join(text)}` to "
+            "export to that file",
         )
 
 

@@ -14,6 +14,7 @@ from kvctl.cli.parsing import extract_options
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.gateway.gateway_types import HTTP_VARIABLES
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -55,8 +56,9 @@ def execute(
         os.execvpe(words[0], words, environment)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else str(error)
-        hint = (
-            "omit the node name: `kvctl exec -- CMD` runs a command on this machine, not on a node"
+        hint = Remedy(
+            "omit the node name: {} runs a command on this machine, not on a node",
+            ("exec", "--", "CMD"),
         )
         raise InvalidRequestError(
             f"cannot run {words[0]!r}: {reason}", hint=hint if words[0] in config.names else ""

@@ -38,9 +38,10 @@ from kvctl.health.request_model import RequestModel
 from kvctl.health.status_report import assess_status
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import split_list, summarize_list
 from kvctl.text.write_waits import describe_waits
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link, LinkFault
 
 _PROCESS_STATE_TIMEOUT_S = 0.1
@@ -134,7 +135,9 @@ def isolate(
 def _note_detection_delay(run: Invocation) -> None:
     if not run.out.is_json:
         run.out.note(
-            "hint: run `kvctl wait noticed` before writing, to avoid a timeout (exit code 4)"
+            Remedy(
+                "hint: run {} before writing, to avoid a timeout (exit code 4)", ("wait", "noticed")
+            )
         )
 
 
@@ -351,7 +354,9 @@ def heal(
         healed = run.engine.heal(fault)
     except InvalidRequestError as error:
         if fault in ("all", *run.engine.config.names):
-            hint = "run `kvctl heal` to remove all faults, or `kvctl faults` to list their IDs"
+            hint = Remedy(
+                "run {} to remove all faults, or {} to list their IDs", ("heal",), ("faults",)
+            )
             error.hint = _revival_hint(run.engine, fault) or hint
         raise
     document = HealedDocument(healed.faults, healed.later)
@@ -363,10 +368,10 @@ def heal(
         run.out.warn(
             f"no response from {summarize_list(healed.later)}; "
             "the heal will take effect when the node resumes",
-            hint="run `kvctl status` to check the state of each node",
+            hint=Remedy("run {} to check the state of each node", ("status",)),
         )
-    if not (fault or run.out.quiet) and (hint := _revival_hint(run.engine)):
-        run.out.note(f"hint: {hint}")
+    if not (fault or run.out.quiet) and (revival := _revival_hint(run.engine)):
+        run.out.note(f"hint: {revival}")
 
 
 def _healed_columns(members: Collection[str]) -> Columns:
@@ -379,15 +384,16 @@ def _healed_columns(members: Collection[str]) -> Columns:
     }
 
 
-def _revival_hint(engine: Engine, node: str = "") -> str:
+def _revival_hint(engine: Engine, node: str = "") -> Hint:
     """Name the commands that bring back the nodes that are down or paused, or only `node`."""
     if Capability.STATUS not in engine.capabilities:
         return ""
     nodes = engine.status(timeout_s=_PROCESS_STATE_TIMEOUT_S).nodes
     if all(row.state in (DEAD, STOPPED) for row in nodes):
-        return "no node is running; run `kvctl up` to start the cluster"
+        return Remedy("no node is running; run {} to start the cluster", ("up",))
     commands = revival_commands({row.id: row.state for row in nodes if node in ("", row.id)})
-    return f"`heal` does not bring nodes back; run {' and '.join(commands)}" if commands else ""
+    wording = "`heal` does not bring nodes back; run " + " and ".join("{}" for _ in commands)
+    return Remedy(wording, *commands) if commands else ""
 
 
 # ------------------------------------------------------------------ dry run

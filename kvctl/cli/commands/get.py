@@ -36,9 +36,9 @@ from kvctl.cli.suggestions import equivalent_hint, hint_for_pattern
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.terminal.output import OutputFormat, escape_line
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.durations import format_duration
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.errors import Hint, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
@@ -208,11 +208,11 @@ def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool, newline:
         subject = "the value of" if result.found else "the result for"
         run.out.warn(f"{subject} '{key}' may be stale: {describe_staleness(result)}")
     if not result.found:
-        hint = hint_for_pattern(result.text) or equivalent_hint("get", result.text)
+        hint: Hint = hint_for_pattern(result.text) or equivalent_hint("get", result.text)
         # Skip the hint for scripts, which often just probe for a key.
         if not hint and is_table and Capability.KEY_HISTORY in run.engine.capabilities:
-            why_command = kvctl_command("why", result.text)
-            hint = f"run `{why_command}` to see whether the key was ever written or deleted"
+            why_command = command_arguments("why", [result.text])
+            hint = Remedy("run {} to see whether the key was ever written or deleted", why_command)
         return run.report_error(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))
     if len(result.siblings) > 1:
         if is_table:

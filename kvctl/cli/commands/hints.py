@@ -13,6 +13,7 @@ from kvctl.cluster.hint_states import HintState
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.replication import HintFilesDocument, HintsDocument
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 
 
@@ -55,7 +56,8 @@ def hints(
         # A node without a process needs no request, because it starts with delivery on.
         if missed := [name for name in document.silent if name in run.engine.running_pids()]:
             run.out.warn(
-                f"skipped {', '.join(missed)}: no response", hint="run `kvctl status` to see why"
+                f"skipped {', '.join(missed)}: no response",
+                hint=Remedy("run {} to see why", ("status",)),
             )
             return ExitCode.NO
         paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
@@ -68,7 +70,11 @@ def hints(
         if document.queues:
             holder = document.queues[0].holder
             run.out.note_if_table(
-                f"run `kvctl inspect --node {holder}` to list {holder}'s records and their hints"
+                Remedy(
+                    "run {} to list {holder}'s records and their hints",
+                    ("inspect", "--node", holder),
+                    holder=holder,
+                )
             )
     if isinstance(document, HintFilesDocument) and not all(row.files for row in document.queues):
         run.out.note_if_table(

@@ -104,7 +104,13 @@ def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
             out.note_if_table(PROPOSAL_NOTE)
         return ExitCode.DONE
     if (name := document.key) in copies.node_names:
-        out.note(f"hint: {name} is a node; run `kvctl inspect --node {name}` to list its records")
+        out.note(
+            Remedy(
+                "hint: {name} is a node; run {} to list its records",
+                ("inspect", "--node", name),
+                name=name,
+            )
+        )
     return ExitCode.UNAVAILABLE if copies.unread else ExitCode.NO
 
 

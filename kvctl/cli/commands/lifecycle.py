@@ -21,6 +21,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
 from kvctl.paths import cluster_directory
 from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
 from kvctl_node.errors import InvalidRequestError
@@ -185,7 +186,7 @@ def wipe(
             "a wiped node does not count toward read quorums until it is rebuilt from the other "
             "replicas"
         )
-        run.out.note_if_table("hint: run `kvctl wait converged` to wait for the rebuild")
+        run.out.note_if_table(Remedy("hint: run {} to wait for the rebuild", ("wait", "converged")))
     return ExitCode.DONE
 
 

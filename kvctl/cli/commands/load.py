@@ -29,6 +29,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import has_stdin, open_stdin
+from kvctl.text.command_hints import Remedy
 from kvctl.transfer.formats.format_detection import read_entries
 from kvctl.transfer.formats.input_stream import GZIP_SIGNATURE, read_chunks
 from kvctl.transfer.formats.reader_types import InputEntry
@@ -36,7 +37,7 @@ from kvctl.transfer.writes.backpressure import bulk_in_flight
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.token_sort import in_ring_order
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient
@@ -211,8 +212,10 @@ def _open_input(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
     except io.UnsupportedOperation:  # The calling program replaced stdin with a non-file object.
         return stream, None
     except OSError as error:
-        hint = ""
+        hint: Hint = ""
         if isinstance(error, IsADirectoryError):
-            hint = "specify a file, or run `kvctl restore DIR` if the directory is a backup"
+            hint = Remedy(
+                "specify a file, or run {} if the directory is a backup", ("restore", "DIR")
+            )
         raise InvalidRequestError(f"cannot read {file}: {error.strerror}", hint) from error
     return stream, info.st_size if stat.S_ISREG(info.st_mode) else None

@@ -8,6 +8,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cluster.home import Home
 from kvctl.terminal.output import Columns, Table
+from kvctl.text.command_hints import Remedy
 
 
 @command("ls")
@@ -24,7 +25,7 @@ def ls(run: Invocation) -> None:
     }
     run.out.result({"clusters": clusters}, Table.from_items(clusters, columns), clusters)
     if not clusters:
-        run.out.note_if_table("no clusters found; run `kvctl up` to create one")
+        run.out.note_if_table(Remedy("no clusters found; run {} to create one", ("up",)))
 
 
 def _format_timestamp(at_ms: int) -> str:

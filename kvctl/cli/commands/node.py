@@ -31,6 +31,7 @@ from kvctl.errors import AlreadyRunningError, ExitCode, NameTakenError
 from kvctl.schemas.cluster import ChangesDocument, PlanDocument
 from kvctl.terminal.output import Document, OutputFormat, Table
 from kvctl.terminal.progress import delayed_progress
+from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, QuorumConfig
@@ -168,7 +169,7 @@ def add(
         add = run.suggest("node add", options=["--count", names[0]])
         raise InvalidRequestError(
             f"invalid node name {names[0]!r}",
-            hint=f"run `{add}` to add that many nodes",
+            hint=Remedy("run {} to add that many nodes", add),
         )
     members = run.engine.members()
     if not steps.plan and set(names) & set(members.config.names):
@@ -321,7 +322,9 @@ def _start_change(
             plan = members.begin(change, version=options.commit, timeout_s=run.wait_timeout_s)
         except KeyboardInterrupt:
             run.out.note(
-                "interrupted; run `kvctl node changes` to see whether the change has started"
+                Remedy(
+                    "interrupted; run {} to see whether the change has started", ("node", "changes")
+                )
             )
             if change.lost:
                 run.out.note("hint: if it has not, repeat this command to finish the removal")

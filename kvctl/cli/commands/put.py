@@ -27,13 +27,16 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.cli.stdin_arguments import read_value
 from kvctl.engine.capabilities import Capability
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import PutResult
 
 
-_HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
+_HINT_NO_VALUE = Remedy(
+    "use {}, or {} to read from a file or pipe", ("put", "KEY", "VALUE"), ("put", "KEY", "-")
+)
 _HINT_NO_VALUE_IN_BATCH = "use `put KEY VALUE`, and quote a value that starts with #"
 
 

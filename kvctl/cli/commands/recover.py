@@ -22,8 +22,9 @@ from kvctl.errors import ExitCode
 from kvctl.schemas.storage import LostFoundEntry, RecoverDocument, RecoveredKey
 from kvctl.terminal.output import Columns, Table, escape_line
 from kvctl.terminal.progress import Progress
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import InvalidRequestError, UnavailableError
+from kvctl_node.errors import Hint, InvalidRequestError, UnavailableError
 from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.disk.durable_file import create_private
 from kvctl_node.storage.lost_found import Entry, LostFound
@@ -225,18 +226,22 @@ def _warn_of_problems(
     run: Invocation, document: RecoverDocument, errors: dict[Path, Exception]
 ) -> ExitCode:
     counts = Counter[str](row.outcome for row in document.keys)
-    problems = [
+    problems: list[tuple[str, Hint]] = [
         (f"skipped {pluralize(counts[outcome], 'key')} {description}", hint)
         for outcome, (description, hint) in _SKIPPED.items()
         if counts[outcome]
     ]
     if failed := [row.error for row in document.keys if row.error]:
-        hint = "" if errors else "start all nodes, run `kvctl wait converged`, and try again"
+        hint: Hint = (
+            ""
+            if errors
+            else Remedy("start all nodes, run {}, and try again", ("wait", "converged"))
+        )
         problems.append((f"could not recover {pluralize(len(failed), 'key')}: {failed[0]}", hint))
     for path, error in errors.items():
         hint = "make the entry readable, or move it out of lost+found, and try again"
         if isinstance(error, UnavailableError):
-            hint = error.hint
+            hint = error._advice
         problems.append((f"cannot check all of {path}: {error}", hint))
     for message, hint in problems:
         run.out.warn(message, hint=hint)

@@ -29,7 +29,7 @@ from kvctl.client.observing import KeyReader, observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.text.command_hints import Remedy, kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -137,12 +137,14 @@ def _reject_ambiguous_value(current: GetResult, text: str) -> None:
     """Reject a VALUE argument that seems to name a version."""
     versions = _versions_by_dot(current)
     if text in versions or re.fullmatch(r"n[0-9]+:[0-9]+", text):
-        keep = kvctl_command("resolve", current.text, options=["--pick", text])
+        keep = command_arguments("resolve", [current.text], ["--pick", text])
         is_tombstone = text in versions and versions[text].deleted
         effect = "keep that tombstone and delete the key" if is_tombstone else "keep that version"
         raise InvalidRequestError(
             f"{text!r} looks like a version rather than a value",
-            hint=f"run `{keep}` to {effect}, or use --value to store the text",
+            hint=Remedy(
+                "run {} to {effect}, or use --value to store the text", keep, effect=effect
+            ),
         )
 
 
@@ -161,10 +163,10 @@ def _reject_second_key(
     except StoreError:
         return  # VALUE is not a valid key, or cannot be read. Neither is evidence of a mistake.
     if len(other.siblings) > 1:
-        store = kvctl_command("resolve", current.text, options=[f"--value={other.text}"])
+        store = command_arguments("resolve", [current.text], [f"--value={other.text}"])
         raise InvalidRequestError(
             f"'{other.text}' is another key with siblings, but `resolve` takes only one key",
-            hint=f"{_ONE_KEY_HINT}, or run `{store}` to store that text",
+            hint=Remedy(_ONE_KEY_HINT + ", or run {} to store that text", store),
         )
 
 

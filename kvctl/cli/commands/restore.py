@@ -20,7 +20,7 @@ from kvctl.text.command_hints import Remedy
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, read_manifest
 from kvctl.transfer.restore import Restorer
 from kvctl_node.config.permissions import is_missing
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 _ARCHIVE_NAME = r"(?i).*\.(zip|7z|tgz|tar(\.\w+)?)"
 
@@ -82,10 +82,10 @@ def restore(
 def _check_backup_path(run: Invocation, directory: Path) -> None:
     """Raise `InvalidRequestError` if the path is not a directory, or is one level too high."""
     load = run.suggest("load", str(directory))
-    hint = f"specify a backup directory, or run `{load}` to import a file of records"
+    hint: Hint = Remedy("specify a backup directory, or run {} to import a file of records", load)
     if directory.name in (RECORDS_FILE, MANIFEST_FILE):
         restore_command = run.suggest("restore", str(directory.parent))
-        hint = f"run `{restore_command}` to restore the backup that contains this file"
+        hint = Remedy("run {} to restore the backup that contains this file", restore_command)
     elif re.fullmatch(_ARCHIVE_NAME, directory.name):
         hint = f"extract the archive, then restore the directory that contains {MANIFEST_FILE}"
     if is_missing(directory):
@@ -102,5 +102,5 @@ def _check_backup_path(run: Invocation, directory: Path) -> None:
         command = run.suggest("restore", str(inner[0]))
         raise InvalidRequestError(
             f"{directory} does not contain a complete backup: {MANIFEST_FILE} is missing",
-            hint=f"specify the subdirectory that has one, as in `{command}`",
+            hint=Remedy("specify the subdirectory that has one, as in {}", command),
         )

@@ -12,6 +12,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.storage import StorageDocument
 from kvctl.terminal.output import Columns, Table
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 
 _FLUSH_COLUMNS: Columns = {
@@ -93,7 +94,7 @@ def salvage(
         run.out.warn(
             f"also moved {pluralize(count, 'older record')} to lost+found, which the discarded "
             "records may have replaced",
-            hint="run `kvctl recover` to get them back",
+            hint=Remedy("run {} to get them back", ("recover",)),
         )
     return _show(run, document, _SALVAGE_COLUMNS)
 
@@ -103,6 +104,7 @@ def _show(run: Invocation, document: StorageDocument, columns: Columns) -> ExitC
     if not document.silent:
         return ExitCode.DONE
     run.out.warn(
-        f"skipped {', '.join(document.silent)}: no response", hint="run `kvctl status` to see why"
+        f"skipped {', '.join(document.silent)}: no response",
+        hint=Remedy("run {} to see why", ("status",)),
     )
     return ExitCode.NO

@@ -51,6 +51,7 @@ from kvctl.paths import DEFAULT_CLUSTER, cluster_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal
 from kvctl.schemas.cluster import UpDocument
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import slow_write_notes
@@ -231,7 +232,7 @@ def up(
     if is_inferred:
         _announce_inferred(run, engine.name)
     if redis:
-        engine.require(Capability.GATEWAY, "`kvctl up --redis`")
+        engine.require(Capability.GATEWAY, ("up", "--redis"))
 
     def start() -> None:
         with nullcontext() if fg else _report_running_nodes(run):
@@ -267,8 +268,12 @@ def up(
 
 def _announce_inferred(run: Invocation, name: str) -> None:
     run.out.note(
-        f"selected the existing cluster {name!r} because it is the only one; "
-        f"run `kvctl up -c {DEFAULT_CLUSTER}` to create a new cluster"
+        Remedy(
+            "selected the existing cluster {name!r} because it is the only one; run {} to "
+            "create a new cluster",
+            ("up", "-c", DEFAULT_CLUSTER),
+            name=name,
+        )
     )
 
 
@@ -299,8 +304,8 @@ def _report_running_nodes(run: Invocation) -> Iterator[None]:
         with suppress(ClusterNotFoundError):  # The cluster may not have been created.
             if running := len(run.engine.running_nodes() or ()):
                 nodes = pluralize(running, "node is", "nodes are")
-                note = f"{nodes} still running, and `kvctl down` stops the cluster"
-                error.hint = f"{error.hint}; {note}" if error.hint else note
+                note = Remedy(nodes + " still running, and {} stops the cluster", ("down",))
+                error.hint = JoinedHints(error._advice, note)
         raise
 
 

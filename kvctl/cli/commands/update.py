@@ -28,9 +28,10 @@ from kvctl.errors import ExitCode, KvctlError
 from kvctl.processes.filter_job import run_filter
 from kvctl.processes.update_lock import hold_update_lock
 from kvctl.terminal.stderr_relay import StderrRelay, can_inherit_stderr
-from kvctl.text.command_hints import Remedy, kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl_node.errors import (
     ConditionFailedError,
+    Hint,
     IndeterminateError,
     InvalidRequestError,
     WrongTypeError,
@@ -184,11 +185,12 @@ def run_update_command(
     return done.stdout
 
 
-def _siblings_hint(key: str) -> str:
-    merge = kvctl_command("resolve", key, options=["--merge", "CMD"])
-    return (
-        f"run `{merge}` to merge them; to order all writes of a key, "
-        "make it linearizable (see `kvctl help data-types`)"
+def _siblings_hint(key: str) -> Hint:
+    merge = command_arguments("resolve", [key], ["--merge", "CMD"])
+    return Remedy(
+        "run {} to merge them; to order all writes of a key, make it linearizable (see {})",
+        merge,
+        ("help", "data-types"),
     )
 
 
@@ -221,10 +223,11 @@ def _retry_conflicts(
 def _input_value(current: GetResult, default: bytes | None) -> bytes:
     """Return the command's input, or raise an error unless there is exactly one plain value."""
     if current.type in ("counter", "set"):
-        commands = "`kvctl incr`" if current.type == "counter" else "`kvctl set add` or `set rm`"
+        hint = Remedy("use {} to change it", ("incr",))
+        if current.type == "set":
+            hint = Remedy("use {} or `set rm` to change it", ("set", "add"))
         raise WrongTypeError(
-            f"key '{current.text}' holds a {current.type}, not a plain value",
-            hint=f"use {commands} to change it",
+            f"key '{current.text}' holds a {current.type}, not a plain value", hint=hint
         )
     value = current.value if current.found else default  # Siblings raise `ConflictError`.
     if value is None:
@@ -262,5 +265,5 @@ def _require_unexpired(expires_ms: int, latest: GetResult) -> None:
         raise KeyExpiredError(
             f"the value that was read from key '{latest.text}' has since expired or been deleted; "
             "nothing was written",
-            hint=f"run `{kvctl_command('why', latest.text)}` to see the write history",
+            hint=Remedy("run {} to see the write history", command_arguments("why", [latest.text])),
         )

@@ -36,6 +36,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import HomeError, MissedChangesError, WaitTimeoutError
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import sleep_while_stdout_open
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.events import KeyWritten, WritesSkipped
@@ -106,7 +107,9 @@ def watch(
             hint="use --after to resume a watch, or --initial to start over",
         )
     if exact and not prefix:
-        raise InvalidRequestError("--exact requires a key", hint="use `kvctl watch KEY --exact`")
+        raise InvalidRequestError(
+            "--exact requires a key", hint=Remedy("use {}", ("watch", "KEY", "--exact"))
+        )
     if limit and for_ is None:
         _warn_about_timeout(run)
     start = None if after is None else parse_position(after)
@@ -154,7 +157,7 @@ def _warn_if_running(run: Invocation, unconfirmed: Sequence[str]) -> None:
     if names := [name for name in unconfirmed if name in running]:
         run.out.warn(
             f"{', '.join(names)} did not confirm the watch, so the watch can fail under load",
-            "run `kvctl status` to check for unresponsive nodes",
+            Remedy("run {} to check for unresponsive nodes", ("status",)),
         )
 
 

@@ -20,6 +20,7 @@ from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import OutputFormat, Table, escape_line
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sort_names
 
 
@@ -129,9 +130,13 @@ def _note_unreachable(
     if any(silent.intersection(placement.primaries) for placement in placements):
         # List every silent node, not only the replicas, because none can act as a fallback node.
         names = sort_names(silent)
-        command = f"kvctl where KEY --without {','.join(names)}"
+        command = ("where", "KEY", "--without", ",".join(names))
         run.out.note_if_table(
-            f"no response from {', '.join(names)}; run `{command}` to see the fallback nodes"
+            Remedy(
+                "no response from {names}; run {} to see the fallback nodes",
+                command,
+                names=", ".join(names),
+            )
         )
 
 

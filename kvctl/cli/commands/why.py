@@ -28,6 +28,7 @@ from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
+from kvctl.text.command_hints import Remedy
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl_node.causality.causal_context import highest_by_actor, split_actor
@@ -81,7 +82,13 @@ def why(
     for cause in log.notes():
         run.out.note(f"the history can be incomplete: {cause}")
     if not events and text in names:
-        run.out.note(f"hint: {text} is a node; run `kvctl gossip --explain` to see its state")
+        run.out.note(
+            Remedy(
+                "hint: {text} is a node; run {} to see its state",
+                ("gossip", "--explain"),
+                text=text,
+            )
+        )
     return ExitCode.DONE if events else ExitCode.NO
 
 

@@ -32,9 +32,10 @@ from kvctl.cli.parameters import (
 )
 from kvctl.cli.suggestions import equivalent_hint, usage_hint
 from kvctl.paths import cluster_names
+from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import shell_join
 from kvctl.text.stems import split_words
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import Hint, StoreError
 
 _KINDS_BY_PATTERN: dict[str, tuple[object, ...]] = {
     r"\d+": (int,),
@@ -48,7 +49,7 @@ _UNLIKELY_OPTIONS = ("if_revision", "trace")
 
 def hint_for_extra_argument(
     command: str, parameters: Sequence[Parameter], words: Sequence[str], cluster: str | None
-) -> str:
+) -> Hint:
     """Return the hint for the last of the positional `words`, which is one too many."""
     word = words[-1]
     is_node = word in known_nodes(cluster) or looks_like_node(word)
@@ -69,7 +70,7 @@ def hint_for_extra_argument(
 
 def hint_for_wrong_argument(
     command: str, parameters: Sequence[Parameter], given: RawValues, word: str
-) -> str:
+) -> Hint:
     """Return a hint for a word that was rejected as a node or a choice, or "" if there is none.
 
     The word may have been meant as an option, as in `disk n1 full`, or as part of the command's
@@ -91,7 +92,7 @@ def hint_for_wrong_argument(
     )
 
 
-def _hint_for_other_command(command: str, word: str, parameters: Sequence[Parameter]) -> str:
+def _hint_for_other_command(command: str, word: str, parameters: Sequence[Parameter]) -> Hint:
     """Return the hint for a word that continues the command's name, as in `faults clear`."""
     word = word.lower()
     if hint := equivalent_hint(command, word):
@@ -101,10 +102,10 @@ def _hint_for_other_command(command: str, word: str, parameters: Sequence[Parame
     is_bare = not any(param.is_required for param in parameters)
     if word in ("all", *FILLER_WORDS.split()) and is_bare:
         if any("--all" in param.flags for param in parameters):
-            return f"run `kvctl {command} --all` to select all nodes"
-        return f"omit {word!r}: run `kvctl {command}`"
+            return Remedy("run {} to select all nodes", (*command.split(), "--all"))
+        return Remedy("omit {word!r}: run {}", command.split(), word=word)
     if word in SHOW_WORDS.split() and is_bare and is_harmless(command):
-        return f"omit {word!r}: run `kvctl {command}`"
+        return Remedy("omit {word!r}: run {}", command.split(), word=word)
     name = ["list"] if command == "ls" else command.split()
     matches = [match for match in search_commands([*name, *split_words(word)]) if match.is_complete]
     if matches and matches[0].candidate.text != command:
@@ -121,7 +122,7 @@ def _names_option(word: str, parameters: Sequence[Parameter]) -> bool:
     return any(f"--{word}" in param.flags or word in param.choices for param in parameters)
 
 
-def _hint_for_node(command: str, parameters: Sequence[Parameter], node: str) -> str:
+def _hint_for_node(command: str, parameters: Sequence[Parameter], node: str) -> Hint:
     """Name the option that takes a node, or else the commands that show a single node."""
     for option in own_options(parameters):
         if option.completer is known_nodes:
@@ -129,16 +130,16 @@ def _hint_for_node(command: str, parameters: Sequence[Parameter], node: str) -> 
     return hint_for_one_node(command, node) if shows_cluster(command) else ""
 
 
-def _hint_for_fault(command: str, word: str) -> str:
+def _hint_for_fault(command: str, word: str) -> Hint:
     if command == "faults" and re.fullmatch(r"f\d+", word):
-        return f"`kvctl faults` lists all faults; to remove one, run `kvctl heal {word}`"
+        return Remedy("{} lists all faults; to remove one, run {}", ("faults",), ("heal", word))
     return ""
 
 
-def _hint_for_cluster(command: str, word: str) -> str:
+def _hint_for_cluster(command: str, word: str) -> Hint:
     with suppress(StoreError):  # Without a readable home, there is no cluster to suggest.
         if word in cluster_names():
-            return f"use -c to select a cluster: `kvctl -c {word} {command}`"
+            return Remedy("use -c to select a cluster: {}", ("-c", word, *command.split()))
     return ""
 
 
@@ -173,7 +174,7 @@ def _hint_for_option_value(parameters: Sequence[Parameter], word: str) -> str:
     return ""
 
 
-def _hint_for_key(command: str, parameters: Sequence[Parameter], key: str) -> str:
+def _hint_for_key(command: str, parameters: Sequence[Parameter], key: str) -> Hint:
     """Name the option that takes a key, or else the commands that show a single key."""
     if not shows_cluster(command) or any(not param.flags for param in parameters):
         return ""

@@ -23,6 +23,7 @@ from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag
 from kvctl.text.stems import split_words, word_stems
 from kvctl_node.config.suggestions import closest_matches
+from kvctl_node.errors import Hint
 
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
 _PREFIX_COMMANDS = ("scan", "watch", "dump", "conflicts")
@@ -35,7 +36,7 @@ _NEGATIONS = ("no-", "ignore-")
 
 def hint_for_option(
     command: str, unknown: str, parameters: Sequence[Parameter], words: Sequence[str]
-) -> str:
+) -> Hint:
     """Return the hint for an option that is not among the `parameters` of a command.
 
     `words` is the command line after the command's name.
@@ -162,7 +163,7 @@ def _hint_for_letter(letter: str, parameters: Sequence[Parameter]) -> str:
     return _suggest([flag for flag in flags if flag.startswith(f"-{letter.lower()}")])
 
 
-def _hint_for_name(command: str, typed: str, parameters: Sequence[Parameter]) -> str:
+def _hint_for_name(command: str, typed: str, parameters: Sequence[Parameter]) -> Hint:
     """Return the hint for a long option: by name or synonym, by spelling, and then by command.
 
     A word that occurs only in an option's help is no evidence that the user meant that option.

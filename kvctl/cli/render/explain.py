@@ -17,7 +17,7 @@ from kvctl.analysis.diagrams.range_strip import (
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import command_arguments, command_line
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
@@ -312,7 +312,7 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
     for key, versions in dots.items():
         yield (
             f"Key {key} has concurrent versions {join_with_and(versions)}; "
-            f"run `{kvctl_command('why', key)}` to see their history."
+            f"run `{command_line(command_arguments('why', [key]))}` to see their history."
         )
     if others:
         keys = pluralize(others, "other key")

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from kvctl.cli.context import Invocation
 from kvctl.schemas.replication import HintFilesDocument, HintsDocument
 from kvctl.terminal.output import Columns, Table
+from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.admin_messages import HintQueueRow
@@ -46,4 +47,10 @@ def show_hints(
         run.out.note_if_table("no pending hints")
     if document.dropped:
         dropped = pluralize(document.dropped, "hint was", "hints were")
-        run.out.note(f"{dropped} dropped; run `kvctl repair` to synchronize the replicas")
+        run.out.note(
+            Remedy(
+                "{dropped} dropped; run {} to synchronize the replicas",
+                ("repair",),
+                dropped=dropped,
+            )
+        )

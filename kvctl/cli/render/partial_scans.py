@@ -10,6 +10,7 @@ from kvctl.cli.context import Invocation
 from kvctl.client import ScanGaps
 from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import FailureCause
 
@@ -34,11 +35,11 @@ def reporting_gaps(run: Invocation, *, partial: bool) -> Iterator[ScanGaps | Non
         has_option = Capability.PARTIAL_SCANS in run.engine.capabilities
         if has_option and not partial and has_cause(error, FailureCause.SCAN_WITHOUT_QUORUM):
             hint = "add --partial to list what is reachable"
-            error.hint = f"{hint}, or {error.hint}" if error.hint else hint
+            error.hint = JoinedHints(hint, error._advice, separator=", or ")
         raise
     finally:
         if gaps:
             run.out.warn(
                 f"partial result: {gaps}; keys in those ranges may be missing or stale",
-                "run `kvctl status` and `kvctl faults` to find the cause",
+                Remedy("run {} and {} to find the cause", ("status",), ("faults",)),
             )

@@ -11,10 +11,10 @@ from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, Output, Table, escape_line
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import sort_names, sorted_by_name
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
@@ -91,7 +91,7 @@ def show_put(
     verb: str,
     extra: Mapping[str, Any] | None = None,
     *,
-    siblings_hint: str = "",
+    siblings_hint: Hint = "",
     is_blind: bool = False,
 ) -> None:
     """Print a write's result as JSON, or as status messages with a warning about siblings.
@@ -130,7 +130,8 @@ def show_put(
     if result.siblings > 1 and not (is_blind and run.out.quiet):
         run.out.warn(
             f"key '{result.text}' now has {result.siblings} conflicting versions",
-            hint=siblings_hint or f"run `{kvctl_command('resolve', result.text)}` to view them",
+            hint=siblings_hint
+            or Remedy("run {} to view them", command_arguments("resolve", [result.text])),
         )
 
 
@@ -158,14 +159,15 @@ def format_sibling(out: Output, version: Version, *, terminal: bool | None = Non
     return text if version.type == "value" else f"{text} ({version.type})"
 
 
-def conflict_hint(result: GetResult) -> str:
+def conflict_hint(result: GetResult) -> Hint:
     """Return a hint that explains how to resolve the key's siblings without deleting the key."""
     live = next(version for version in result.siblings if not version.deleted)
     pick = ("--pick", format_dot(live.dot))
-    return (
-        f"run `{kvctl_command('resolve', result.text, options=pick)}` to keep that version, or "
-        "use --value or --merge to replace all versions; "
-        f"run `{kvctl_command('why', result.text)}` to see the write history"
+    return Remedy(
+        "run {} to keep that version, or use --value or --merge to replace all "
+        "versions; run {} to see the write history",
+        command_arguments("resolve", [result.text], pick),
+        command_arguments("why", [result.text]),
     )
 
 

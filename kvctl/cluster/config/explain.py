@@ -23,6 +23,7 @@ import msgspec
 from kvctl.errors import ContradictionError
 from kvctl.schemas.settings import ExplainDocument, LevelDocument, WriteWaitDocument
 from kvctl.schemas.settings import GuaranteeDocument as Guarantee
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import MISSED_WRITE, WriteKind, describe_waits, write_wait
 from kvctl_node.config import ClusterConfig, QuorumConfig
@@ -126,9 +127,13 @@ def update_quorum(cluster: str, old: QuorumConfig, changes: Mapping[str, object]
         raise ContradictionError(
             f"cannot change the replication factor (N) of cluster {cluster!r} from {old.n} to "
             f"{new.n}",
-            hint="N determines where keys are stored, so move to a second cluster: run "
-            f"`kvctl backup DIR`, `kvctl -c NAME up --replicas {new.n}` and "
-            "`kvctl -c NAME restore DIR`",
+            hint=Remedy(
+                "N determines where keys are stored, so move to a second cluster: run {}, {} "
+                "and {}",
+                ("backup", "DIR"),
+                ("-c", "NAME", "up", "--replicas", str(new.n)),
+                ("-c", "NAME", "restore", "DIR"),
+            ),
         )
     new.validate()
     return new

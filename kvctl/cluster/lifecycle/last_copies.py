@@ -22,6 +22,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import LastCopyError
 from kvctl.paths.selection import is_temporary_home
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config.node_layout import (
     DATABASE_FILE,
@@ -52,8 +53,11 @@ def reject_last_copies(state: LockedState, names: Collection[str]) -> None:
     if not is_temporary_home(state.directory.home) and has_last_copies(state, names):
         raise LastCopyError(
             f"wiping {summarize_list(names)} may erase the last copy of some data",
-            hint="if other replicas exist, start them and run `kvctl wait converged`; otherwise "
-            "add --force (in Python, `force=True`) to accept the data loss",
+            hint=Remedy(
+                "if other replicas exist, start them and run {}; otherwise add --force (in "
+                "Python, `force=True`) to accept the data loss",
+                ("wait", "converged"),
+            ),
         )
 
 

@@ -49,6 +49,7 @@ from kvctl.processes.discovery import (
 from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.supervisor import RUNNING
 from kvctl.schemas.cluster import DownDocument
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.dc_defaults import overlap_warnings
@@ -120,10 +121,10 @@ def _start_sidecars(state: LockedState) -> NodeStartError | None:
             start_sidecar(state, name)
         except StoreError as error:
             problems.append(f"{SIDECAR_LABELS[name]} is not running: {error.message}")
-            hints.append(error.hint)
+            hints.append(error._advice)
     if not problems:
         return None
-    return NodeStartError("; ".join(problems), hint="; ".join(filter(None, hints)))
+    return NodeStartError("; ".join(problems), hint=JoinedHints(*hints))
 
 
 def _rebuild_notes(snapshots: Snapshots) -> tuple[str, ...]:
@@ -222,8 +223,11 @@ def _reject_orphaned_data(directory: ClusterDirectory) -> None:
         raise HomeError(
             f"{directory.path} contains data for {pluralize(len(stores), 'node')}, but "
             "cluster.json is missing",
-            hint="restore cluster.json, choose another cluster name with -c, or run "
-            "`kvctl down --purge` to delete the data",
+            hint=Remedy(
+                "restore cluster.json, choose another cluster name with -c, or run {} to delete "
+                "the data",
+                ("down", "--purge"),
+            ),
         )
 
 

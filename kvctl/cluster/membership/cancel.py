@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from kvctl.client.outcome import has_cause
 from kvctl.cluster.membership.deployment import Deployment
 from kvctl.cluster.membership.finalize import undecided_joiners
 from kvctl.cluster.membership.progress import are_voting, best_informed, is_partway
@@ -24,13 +25,8 @@ from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import WaitTimeoutError
 from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import (
-    CANCEL,
-    CHANGES,
-    RETRY_HINT,
-    ChangesAnswer,
-    NoArguments,
-)
+from kvctl_node.protocol.admin_messages import CANCEL, CHANGES, ChangesAnswer, NoArguments
+from kvctl_node.protocol.client_messages import FailureCause
 
 
 def roll_back(cluster: Deployment, nodes: AdminClient, *, timeout_s: float) -> None:
@@ -66,13 +62,19 @@ def roll_back(cluster: Deployment, nodes: AdminClient, *, timeout_s: float) -> N
     if requested is not None:
         raise WaitTimeoutError(
             f"the nodes did not reach consensus on the rollback within {timeout_s:g} s",
-            hint="run `kvctl node changes` to see what is blocking it; the nodes keep retrying",
+            hint=Remedy(
+                "run {} to see what is blocking it; the nodes keep retrying", ("node", "changes")
+            ),
         )
     raise WaitTimeoutError(
         f"nothing was canceled within {timeout_s:g} s: "
         f"{obstacle or 'the current step must finish first'}",
-        hint="run `kvctl status` to check for stopped nodes and active faults, then run "
-        "`kvctl node cancel` again; the membership change may still start in the meantime",
+        hint=Remedy(
+            "run {} to check for stopped nodes and active faults, then run {} again; the "
+            "membership change may still start in the meantime",
+            ("status",),
+            ("node", "cancel"),
+        ),
     )
 
 
@@ -115,7 +117,7 @@ def _request_rollback(nodes: AdminClient, name: str) -> bool:
     try:
         nodes.query_one(name, CANCEL, NoArguments())
     except UnavailableError as error:
-        if error.hint != RETRY_HINT:
+        if not has_cause(error, FailureCause.TOPOLOGY_CHANGING):
             raise
         return False
     return True

@@ -136,7 +136,9 @@ def _lost_member_fix(cluster: LockedDeployment, name: str, responses: Responses)
     tool = f"kvctl -c {cluster.config.name}"
     if name not in responses:
         lost = responses[best_informed(responses)[0]].lost
-        return lost_member_hint(name, [node for node in lost if node not in responses], tool), None
+        return lost_member_hint(name, [node for node in lost if node not in responses]).for_cluster(
+            cluster.config.name
+        ), None
     if silent := [other for other in cluster.config.names if other not in responses]:
         return f"start or resume {', '.join(silent)}, so that the nodes can readmit {name}", None
     if not admission_coordinator(responses):

@@ -26,8 +26,9 @@ from kvctl.cluster.membership.restore_votes import Responses, new_disks
 from kvctl.cluster.membership.splits import have_diverged, is_settled, stored_views
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import ContradictionError, WaitTimeoutError
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl_node.config.forced_removals import ForcedRemoval
-from kvctl_node.errors import InvalidRequestError, UnavailableError
+from kvctl_node.errors import Hint, InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide
 from kvctl_node.topology.transitions import forced_epoch, outranks
@@ -112,14 +113,15 @@ def require_quorum(nodes: AdminClient, names: Sequence[str]) -> None:
 def _no_consensus_error(
     names: Sequence[str], timeout_s: float, rejection: str, *, by_force: bool
 ) -> WaitTimeoutError:
-    advice = (
-        "`kvctl heal` to reconnect them" if by_force else "add --force to proceed without consensus"
-    )
+    alternative: Hint = "add --force to proceed without consensus"
+    if by_force:
+        alternative = Remedy("{} to reconnect them", ("heal",))
+    check = Remedy("run {} to check the nodes", ("status",))
+    advice = JoinedHints(check, alternative, separator=", or ")
     return WaitTimeoutError(
         f"the nodes did not reach consensus on marking {', '.join(names)} as lost within "
         f"{timeout_s:g} s{rejection}",
-        hint=f"run `kvctl status` to check the nodes, or {advice}; the nodes keep retrying until a "
-        "majority responds",
+        hint=JoinedHints(advice, "the nodes keep retrying until a majority responds"),
     )
 
 
@@ -131,15 +133,15 @@ def marked_lost_message(names: Sequence[str]) -> str:
     )
 
 
-def lost_member_hint(name: str, lost: Sequence[str], tool: str = "kvctl") -> str:
+def lost_member_hint(name: str, lost: Sequence[str]) -> Remedy:
     """Return the two ways to resolve a member that is marked as lost.
 
-    The `lost` members can be removed only together. `tool` is the start of each suggested
-    command, such as `kvctl -c shop`.
+    The `lost` members can be removed only together.
     """
-    return (
-        f"run `{tool} node rm {' '.join(lost)} --lost` to finish the removal, or "
-        f"`{tool} start {name}` to rebuild the node"
+    return Remedy(
+        "run {} to finish the removal, or {} to rebuild the node",
+        ("node", "rm", *lost, "--lost"),
+        ("start", name),
     )
 
 

@@ -57,7 +57,7 @@ from kvctl.errors import (
 )
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import ChangesDocument
-from kvctl.text.command_hints import Remedy
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.node_names import sort_names
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
@@ -78,7 +78,7 @@ A partitioned data center learns of the change when it reconnects.
 STRAGGLER_NOTE_S = 5.0
 """How long a member can lag behind a change before it is reported."""
 
-_PARTWAY_HINT = "run `kvctl node cancel` to finish the rollback"
+_PARTWAY_HINT = Remedy("run {} to finish the rollback", ("node", "cancel"))
 
 EMPTY_PLAN = PlanAnswer(version="", epoch=0, moves=0, keys=0, bytes=0, shares={}, alters=False)
 """The plan to return if an earlier change has already removed all the requested nodes."""
@@ -287,7 +287,10 @@ class Members:
         if record and record.epoch == plan.epoch and is_partway(record, self._newest()):
             raise TakenBackError(
                 "the membership change was stopped after some of its steps",
-                hint=f"run `kvctl events --kind change_taken_back` to see why; {_PARTWAY_HINT}",
+                hint=JoinedHints(
+                    Remedy("run {} to see why", ("events", "--kind", "change_taken_back")),
+                    _PARTWAY_HINT,
+                ),
             )
         if change.was_rolled_back(self.config, before):
             raise TakenBackError(
@@ -312,8 +315,10 @@ class Members:
                 pass
         except StoreError as error:
             self._cluster.notify("the change is only partly rolled back")
-            if _PARTWAY_HINT not in error.hint:
-                error.hint = "; ".join(filter(None, (error.hint, _PARTWAY_HINT)))
+            if not (
+                isinstance(error._advice, JoinedHints) and _PARTWAY_HINT in error._advice.hints
+            ):
+                error.hint = JoinedHints(error._advice, _PARTWAY_HINT)
             raise
         if record and (gone := sort_names(record.shares_before.keys() - self.config.names)):
             raise ContradictionError(
@@ -400,13 +405,19 @@ def _query_changes(cluster: Deployment, nodes: AdminClient) -> dict[str, Changes
             return responses
     raise ClusterUnreachableError(
         f"no node has responded for {UNRESPONSIVE_TIMEOUT_S:g} s",
-        hint="run `kvctl status` to check the nodes and `kvctl up` to start them; the membership "
-        "change resumes once they are running",
+        hint=Remedy(
+            "run {} to check the nodes and {} to start them; the membership change resumes "
+            "once they are running",
+            ("status",),
+            ("up",),
+        ),
     )
 
 
 def _rebalance_timeout_error(cluster: Deployment, timeout_s: float) -> WaitTimeoutError:
     return WaitTimeoutError(
         f"the rebalance is still in progress after {timeout_s:g} s{cluster.timeout_clause()}",
-        hint="run `kvctl node changes --watch` to follow it; it continues in the background",
+        hint=Remedy(
+            "run {} to follow it; it continues in the background", ("node", "changes", "--watch")
+        ),
     )

@@ -137,8 +137,11 @@ def check_overruling(cluster: Deployment, found: Overruling, wanted: MembershipC
         raise ContradictionError(
             f"removing {', '.join(wanted.lost)} would overrule the force-removal of "
             f"{', '.join(found.released)}, and stop serving the writes since then",
-            hint="run `kvctl up` to start the other members; if they are gone for good, add "
-            "--force (in Python, `force=True`)",
+            hint=Remedy(
+                "run {} to start the other members; if they are gone for good, add --force (in "
+                "Python, `force=True`)",
+                ("up",),
+            ),
         )
 
 
@@ -171,8 +174,11 @@ def give_up_unknown_joiners(
         raise ContradictionError(
             f"removing {', '.join(names)} would overrule a force-removal that the responding nodes "
             "have missed, and stop serving the writes since then",
-            hint="run `kvctl up` to start the other members; if they are gone for good, use "
-            "--lost --force (in Python, `lost=True, force=True`)",
+            hint=Remedy(
+                "run {} to start the other members; if they are gone for good, use --lost "
+                "--force (in Python, `lost=True, force=True`)",
+                ("up",),
+            ),
         )
     record_split(cluster)
     cluster.update_nodes(names, proposed_epoch=0)

@@ -15,6 +15,7 @@ from contextlib import ExitStack, suppress
 
 import msgspec
 
+from kvctl.client.outcome import has_cause
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.lost_nodes import declare_lost, marked_lost_message
 from kvctl.cluster.membership.progress import best_informed, newest_response
@@ -27,14 +28,8 @@ from kvctl.errors import ClusterUnreachableError, ContradictionError, WaitTimeou
 from kvctl.text.command_hints import Remedy
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import (
-    CHANGE,
-    CHANGES,
-    RETRY_HINT,
-    SILENT_PEER_HINT,
-    ChangeRequest,
-    PlanAnswer,
-)
+from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, ChangeRequest, PlanAnswer
+from kvctl_node.protocol.client_messages import FailureCause
 
 INDETERMINATE_ERRORS = (WaitTimeoutError, ClusterUnreachableError, KeyboardInterrupt)
 """The exceptions that end a command while the nodes may still accept its proposal."""
@@ -64,16 +59,16 @@ def plan_change(
             return _query_first_responsive(nodes, _planners(nodes, request, counted), request)
         except UnavailableError as error:
             rejection = error
-            if error.hint != RETRY_HINT:
+            if not has_cause(error, FailureCause.TOPOLOGY_CHANGING):
                 break
-    if rejection.hint == SILENT_PEER_HINT:
+    if has_cause(rejection, FailureCause.SILENT_PEER):
         # Admin requests bypass network faults, so they tell the two causes apart.
         lost = {*request.remove} if request.gives_up else set()
         paused = [name for name in nodes.unresponsive(responses) if name not in lost]
-        command = f"resume {' '.join(paused)}" if paused else "heal"
-        rejection.hint = f"run `kvctl {command}`, then try again"
-    elif rejection.hint == RETRY_HINT:
-        rejection.hint = "run `kvctl status` to check for down nodes, then try again"
+        command = ("resume", *paused) if paused else ("heal",)
+        rejection.hint = Remedy("run {}, then try again", command)
+    elif has_cause(rejection, FailureCause.TOPOLOGY_CHANGING):
+        rejection.hint = Remedy("run {} to check for down nodes, then try again", ("status",))
     raise rejection
 
 
@@ -290,5 +285,7 @@ def _wait_for_decision(
             )
     raise WaitTimeoutError(
         f"the nodes did not reach consensus on the membership change within {timeout_s:g} s",
-        hint="run `kvctl node changes` to see what is blocking it; the nodes keep retrying",
+        hint=Remedy(
+            "run {} to see what is blocking it; the nodes keep retrying", ("node", "changes")
+        ),
     )

@@ -110,8 +110,12 @@ class AdminClient:
                 except ProtocolError as error:
                     raise ProtocolError(
                         f"cannot decode the response from {name}: {error.message}",
-                        hint=f"{name} may be running a different version of kvctl; "
-                        f"run `kvctl restart {name}` to restart it with this version",
+                        hint=Remedy(
+                            "{name} may be running a different version of kvctl; run {} "
+                            "to restart it with this version",
+                            ("restart", name),
+                            name=name,
+                        ),
                     ) from error
             elif isinstance(reply, Failed) and not may_refuse:
                 raise rejection_error(name, reply)

@@ -31,9 +31,11 @@ from kvctl.engine.repair_progress import RepairProgress, node_progress, show_slo
 from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import WaitTimeoutError
 from kvctl.paths import ClusterDirectory
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import Hint
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
@@ -110,19 +112,21 @@ def _active_streaming(
     return [repair for repair in node_progress(snapshots, config.partitions) if repair.is_active]
 
 
-def timeout_hint(text: str, missing: str) -> str:
+def timeout_hint(text: str, missing: str) -> Hint:
     """Return the hint for a timeout. It suggests more time only if waiting longer could help."""
     name, liveness = parse_seen(text) or ("", "")
     if liveness == "suspect" and " as down" in missing:
-        return (
-            f"{name} has already gone from suspect to down; wait for `'seen {name}=down'` instead, "
-            "or see `kvctl gossip --explain` for the difference"
+        return Remedy(
+            "{name} has already gone from suspect to down; wait for `'seen {name}=down'` "
+            "instead, or see {} for the difference",
+            ("gossip", "--explain"),
+            name=name,
         )
     if _LEFT in missing:
-        return "run `kvctl up` to stop the nodes that have left"
+        return Remedy("run {} to stop the nodes that have left", ("up",))
     if _HELD in missing:
         return REMEDIES[HintState.HELD]
-    return "increase --timeout, or check `kvctl status` and `kvctl faults` for the cause"
+    return Remedy("increase --timeout, or check {} and {} for the cause", ("status",), ("faults",))
 
 
 def parse_condition(text: str, names: tuple[str, ...]) -> Condition:

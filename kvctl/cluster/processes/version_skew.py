@@ -15,6 +15,7 @@ import psutil
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths.process_info import process_arguments
 from kvctl.processes.discovery import NODE_MODULE, ProcessIdentity, module_options
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import describe_outdated_nodes
 from kvctl_node import VERSION
 from kvctl_node.protocol.codec import PEER_PROTOCOL_VERSION
@@ -47,5 +48,9 @@ def reject_other_releases(processes: Mapping[str, ProcessIdentity]) -> None:
         raise ClusterUnreachableError(
             f"{describe_outdated_nodes(others)}, but the installed version is {VERSION}; nothing "
             "was changed",
-            hint=f"run `kvctl restart --all` to switch all nodes to {VERSION}, then try again",
+            hint=Remedy(
+                "run {} to switch all nodes to {version}, then try again",
+                ("restart", "--all"),
+                version=VERSION,
+            ),
         )

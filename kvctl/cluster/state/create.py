@@ -24,6 +24,7 @@ from kvctl.errors import AlreadyRunningError, ContradictionError, HomeError, Por
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
 from kvctl.processes.ports import assigned_ports, check_ports, find_ports
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig, TimingConfig
 from kvctl_node.config.sections import default_durability
@@ -61,7 +62,9 @@ def adopt_copy(state: LockedState) -> str:
         raise AlreadyRunningError(
             f"{directory.path} is a copy of another cluster directory and has running nodes: "
             f"{summarize_list(running)}",
-            hint=f"run `kvctl -c {directory.name} down`, then `kvctl -c {directory.name} up`",
+            hint=Remedy(
+                "run {}, then {}", ("-c", directory.name, "down"), ("-c", directory.name, "up")
+            ),
         )
     source = MadeAt.parse(config.made_at).path
     original_exists = source != directory.path and ClusterDirectory(source).exists()
@@ -179,7 +182,10 @@ def _apply_startup_settings(state: LockedState, options: UpOptions) -> tuple[str
     if is_running and options.durability and chosen != current:
         raise ContradictionError(
             f"cluster {state.config.name!r} is running with --durability {current}, not {chosen}",
-            hint=f"run `kvctl config set durability={chosen}` and restart the nodes to change it",
+            hint=Remedy(
+                "run {} and restart the nodes to change it",
+                ("config", "set", f"durability={chosen}"),
+            ),
         )
     if not chosen:
         default = default_durability(ephemeral=state.run.ephemeral)

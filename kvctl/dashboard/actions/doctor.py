@@ -28,7 +28,7 @@ def doctor() -> Action:
     def perform(engine: Engine) -> ActionResult:
         from kvctl.cluster.doctor import diagnose_cluster  # noqa: PLC0415 - not in a browser
 
-        engine.require(Capability.NODE_CONTROL, "`kvctl doctor`")
+        engine.require(Capability.NODE_CONTROL, ("doctor",))
         findings = diagnose_cluster(cluster_directory(engine.name), LOCK_WAIT_S, fix=False)
         problems = sum(not finding.informational for finding in findings)
         message = f"found {pluralize(problems, 'problem')}" if problems else "no problems found"

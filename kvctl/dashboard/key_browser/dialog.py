@@ -45,9 +45,9 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.text.command_hints import NO_WILDCARDS, command_arguments
+from kvctl.text.command_hints import NO_WILDCARDS, Remedy, command_arguments
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.errors import Hint, InvalidRequestError, StoreError
 
 COLUMNS = (
     Column("KEY", 20, max_width=48),
@@ -213,7 +213,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
                 title.append(keys, DIM)
         return title
 
-    def _report(self, message: str = "", style: str = "", hint: str = "") -> None:
+    def _report(self, message: str = "", style: str = "", hint: Hint = "") -> None:
         hint = self._shell.advice(hint)
         self._status.show(Text.assemble((message, style), (f"  {hint}" if hint else "", DIM)))
 
@@ -231,7 +231,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
                 except Exception as exception:  # noqa: BLE001 - reported to the user
                     error = as_store_error(exception)
                     explain_timeout(error, view_at_start, self._monitor.view)
-                    self._report(error.message, BAD, error.hint)
+                    self._report(error.message, BAD, error._advice)
                 self._redraw()
 
         self.run_worker(run())
@@ -494,5 +494,5 @@ def _editable_text(result: GetResult) -> str:
         return value.decode("utf-8")
     except UnicodeDecodeError as error:
         raise InvalidRequestError(
-            "cannot edit a binary value", hint="run `kvctl put KEY -` in a shell"
+            "cannot edit a binary value", hint=Remedy("run {} in a shell", ("put", "KEY", "-"))
         ) from error

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.text.command_hints import JoinedHints
 from kvctl_node.errors import IndeterminateError, StoreError
 
 DETECTION_HINT = "the nodes must first detect the partition, which takes a few seconds"
@@ -16,7 +17,7 @@ def explain_timeout(error: StoreError, sent: ClusterView, failed: ClusterView) -
     """
     is_new = bool(failed.assessment.links.cut - sent.assessment.links.cut)
     if isinstance(error, IndeterminateError) and (is_new or _has_undetected_cut(sent)):
-        error.hint = "; ".join(filter(None, (DETECTION_HINT, error.hint)))
+        error.hint = JoinedHints(DETECTION_HINT, error._advice)
 
 
 def _has_undetected_cut(view: ClusterView) -> bool:

@@ -26,6 +26,7 @@ from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.key_hints import Key, to_bindings
 from kvctl.manual.pages import section
+from kvctl_node.errors import Hint
 
 if TYPE_CHECKING:
     from kvctl.dashboard.actions.action import Action
@@ -68,7 +69,7 @@ class PageHost(Protocol):
         """Run the current page's lookup as soon as possible."""
 
     def show_status(
-        self, message: str, style: str = "", hint: str = "", command: Sequence[str] = ()
+        self, message: str, style: str = "", hint: Hint = "", command: Sequence[str] = ()
     ) -> None:
         """Show a message in the status bar."""
 
@@ -122,7 +123,7 @@ class Page(Container):
         narration = self.host.narration
         return None if narration is None else narration.subject.view
 
-    def show_message(self, message: str, hint: str = "", command: Sequence[str] = ()) -> None:
+    def show_message(self, message: str, hint: Hint = "", command: Sequence[str] = ()) -> None:
         """Show a dimmed message in the status bar, with an optional hint and command."""
         self.host.show_status(message, DIM, hint, command)
 
@@ -157,7 +158,7 @@ class Page(Container):
     def on_lookup_failed(self, error: StoreError) -> None:
         """Report that the last `lookup` failed, unless the user has moved to another page."""
         if self.host.page is self:
-            self.host.show_status(error.message, BAD, error.hint)
+            self.host.show_status(error.message, BAD, error._advice)
 
     @property
     def offered_keys(self) -> tuple[Key, ...]:

@@ -7,9 +7,8 @@ from collections.abc import Iterator
 
 from rich.text import Text
 
-from kvctl.dashboard.shell_commands import CODE_SPAN
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, escape_line, last_size
-from kvctl.text.command_hints import QUOTED
+from kvctl.text.command_hints import CODE_SPAN, QUOTED
 from kvctl.text.width import cell_width
 
 _CONTINUATION = " \\"

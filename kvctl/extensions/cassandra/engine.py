@@ -12,12 +12,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.engine.capabilities import Capability, UnsupportedError, describe_usage
 from kvctl.extensions.targets.fault_schedule import FaultKind
 from kvctl.extensions.targets.registry import open_target, require_cassandra_driver
+from kvctl.text.command_hints import Remedy, Words
 from kvctl.text.node_names import summarize_list
 from kvctl.text.store_url import StoreUrl, parse_url, printable_url
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -88,38 +89,41 @@ class CassandraEngine(Engine):
         self._table: str | None = None
         self._connect_timeout_s: float | None = None
 
-    def unsupported(self, feature: str, usage: str = "") -> UnsupportedError:
+    def unsupported(self, feature: str, usage: str | Words = "") -> UnsupportedError:
+        subject = describe_usage(usage) or feature
         if feature in _NEEDS_OWN_CLUSTER and "://" in self.name:
             return UnsupportedError(
-                f"cannot use {usage or feature}: kvctl did not start this cluster",
+                f"cannot use {subject}: kvctl did not start this cluster",
                 hint="use the cluster's own tools, such as nodetool, or see `kvctl help cassandra` "
                 "for how to start a local cluster",
             )
         if feature == Capability.BENCH.value:
             return UnsupportedError(
-                f"cannot use {usage or feature} without --target: kvctl did not start this "
+                f"cannot use {subject} without --target: kvctl did not start this "
                 "cluster, which may be in production"
             )
         if not usage:
             return super().unsupported(feature)
         # Name the engine, because Cassandra itself does have backups, metrics and settings.
         return UnsupportedError(
-            f"cannot use {usage}: the Cassandra engine does not support {feature}",
+            f"cannot use {subject}: the Cassandra engine does not support {feature}",
             hint=self._alternative(usage),
         )
 
-    def _alternative(self, usage: str) -> str:
+    def _alternative(self, usage: str | Words) -> Hint:
         """Return the hint for an unsupported command, or "" if nothing replaces it."""
-        if usage == "`kvctl backup`":
+        if usage == ("backup",):
             is_local = Capability.NODETOOL in self.capabilities
             snapshot = "kvctl nodetool NODE -- snapshot" if is_local else "nodetool snapshot"
             return f"run `kvctl dump > FILE` to export the records, or `{snapshot}` for each node"
-        if usage == "`kvctl restore`":
-            return "run `kvctl load DIR/records.jsonl.gz` to import the records of a backup"
-        if usage == "`kvctl update`":
-            return (
-                "use `kvctl put KEY NEW --if-value OLD`, which is safe only if every write to the "
-                "key is conditional (see `kvctl help cassandra conditional writes`)"
+        if usage == ("restore",):
+            load = ("load", "DIR/records.jsonl.gz")
+            return Remedy("run {} to import the records of a backup", load)
+        if usage == ("update",):
+            return Remedy(
+                "use {}, which is safe only if every write to the key is conditional (see {})",
+                ("put", "KEY", "NEW", "--if-value", "OLD"),
+                ("help", "cassandra", "conditional", "writes"),
             )
         return ""
 

@@ -173,7 +173,7 @@ def check(
     if out is not None:
         check_directory_path(out, "pass a directory to --out; kvctl creates it if necessary")
     for recorded in filter(None, (replay, analyse)):
-        check_directory_path(recorded, "pass a directory created by `kvctl check --out`")
+        check_directory_path(recorded, Remedy("pass a directory created by {}", ("check", "--out")))
     has_new_options = any(run.raw_values(option.name) for option in group_parameters(NewRunOptions))
     if any((replay, analyse, import_)) and (has_new_options or (replay and (workload or demand))):
         raise InvalidRequestError(

@@ -189,7 +189,8 @@ def _start(engine: BuiltinEngine, options: UpOptions) -> None:
         engine.up(options)
     except (NodeStartError, WaitTimeoutError) as error:
         raise UndecidedError(
-            f"the cluster failed to start, so nothing was checked: {error.message}", hint=error.hint
+            f"the cluster failed to start, so nothing was checked: {error.message}",
+            hint=error._advice,
         ) from error
 
 

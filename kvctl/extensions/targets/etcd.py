@@ -293,7 +293,7 @@ class EtcdStore(Store):
                 raise  # The connection is still usable.
             except UnavailableError as error:
                 self._fail_over()
-                raise failure(error.message, hint=error.hint) from error
+                raise failure(error.message, hint=error._advice) from error
             except (OSError, HTTPException) as error:
                 self._fail_over()
                 raise failure(f"the request to {server} failed: {error!r}") from error

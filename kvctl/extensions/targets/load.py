@@ -17,7 +17,7 @@ from kvctl.extensions.targets.base import encode_key
 from kvctl.extensions.targets.client_adapter import THREADS_MAX, StorePending
 from kvctl.schemas.data import DefinitionDocument
 from kvctl.terminal.output import Table, escape_line
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry
 from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
@@ -158,7 +158,9 @@ class ExternalLoader(Loader):
             raise InvalidRequestError(
                 f"the record has {len(record.versions)} siblings, but the target store holds only "
                 "one value per key",
-                hint=f"run `{kvctl_command('resolve', record.key)}` first, or pass --merge",
+                hint=Remedy(
+                    "run {} first, or pass --merge", command_arguments("resolve", [record.key])
+                ),
             )
         values = ((value is None, *encode_value(value)) for value in record.versions)
         documents = (

@@ -7,9 +7,11 @@ from collections import Counter
 
 from kvctl.extensions.targets.cassandra.ttl import PORTABLE_EXPIRY_MS_MAX, TTL_S_MAX
 from kvctl.terminal.output import Output
+from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord, quote_text
 from kvctl_node.causality.dvvset import ValueType
+from kvctl_node.errors import Hint
 
 _SIBLINGS, _MIXED, _COUNTER, _SET, _INVALID = (
     "{} with siblings",
@@ -20,11 +22,17 @@ _SIBLINGS, _MIXED, _COUNTER, _SET, _INVALID = (
 )
 _LONG_TTL = "{} with a TTL of more than 20 years"
 _EXPIRY_HINT = "lower the field `expires_ms`, or remove it to store the value permanently"
-_HINTS = {
+_HINTS: dict[str, Hint] = {
     _LONG_TTL: _EXPIRY_HINT,
-    _SIBLINGS: "in the source cluster, list them with `kvctl conflicts` and run "
-    "`kvctl resolve KEY` on each, or pass `--merge CMD` to merge them during the load",
-    _MIXED: "in the source cluster, run `kvctl resolve KEY` on each; --merge does not apply",
+    _SIBLINGS: Remedy(
+        "in the source cluster, list them with {} and run {} on each, or pass `--merge "
+        "CMD` to merge them during the load",
+        ("conflicts",),
+        ("resolve", "KEY"),
+    ),
+    _MIXED: Remedy(
+        "in the source cluster, run {} on each; --merge does not apply", ("resolve", "KEY")
+    ),
     _COUNTER: "to store each total as a plain value, rename the field `total` to `value`; "
     "`incr` is not available there",
     _SET: "to store each set as a JSON array, rename the field `elements` to `value`, and remove "
@@ -91,7 +99,7 @@ class LoadPreview:
             if isinstance(record, LoadedRecord):
                 example, hint = f"key {quote_text(record.key)}", _HINTS[reason]
             else:
-                example, hint = record.message, record.hint
+                example, hint = record.message, record._advice
             records = reason.format(pluralize(count, "record"))
             out.warn(f"would reject {records}, first on line {line}: {example}", hint)
         if self._late_expiries:

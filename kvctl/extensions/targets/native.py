@@ -26,6 +26,7 @@ from kvctl.extensions.targets.target import (
     FaultLifecycle,
     Target,
 )
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError
 
@@ -122,8 +123,10 @@ class KvctlTarget(Target):
         if linearizable and not config.linearizable:
             raise InvalidRequestError(
                 f"cluster {cluster.name!r} has no linearizable keys",
-                hint="create a cluster with `kvctl up --linearizable PREFIX`, or check a "
-                "temporary cluster instead",
+                hint=Remedy(
+                    "create a cluster with {}, or check a temporary cluster instead",
+                    ("up", "--linearizable", "PREFIX"),
+                ),
             )
         if linearizable:
             self.key_prefix = config.linearizable[0] + self.key_prefix
@@ -211,7 +214,7 @@ class KvctlTarget(Target):
             raise UndecidedError(
                 f"the reads at the end of the check require every node, but {', '.join(stopped)} "
                 f"{'is' if len(stopped) == 1 else 'are'} stopped",
-                hint=f"run `kvctl start {' '.join(stopped)}`, then repeat the check",
+                hint=Remedy("run {}, then repeat the check", ("start", *stopped)),
             )
 
 

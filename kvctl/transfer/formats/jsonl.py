@@ -35,6 +35,7 @@ from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 import msgspec
 
 from kvctl.client.results import encode_value, plain_value
+from kvctl.text.command_hints import Remedy
 from kvctl.text.json_stream import UNCLOSED, Fragment, split_json_stream
 from kvctl.transfer.formats.expiry_fields import invalid_expiry
 from kvctl.transfer.formats.input_stream import ENCODING_HINT
@@ -65,9 +66,11 @@ _CONTENT_FIELDS = {"counter": "total", "set": "elements"}
 """The field that each data type has in place of `value`."""
 _HINT = 'write each record as {"key": "...", "value": "..."}'
 _NO_VALUE_HINT = "name the value's field with --value, or pass `--key key` to store entire objects"
-_ADDED_VALUE_HINT = (
-    "if a filter added `value` to records that had none, skip those with "
-    "`jq 'select(.value)'`, and change them with `kvctl resolve` or `kvctl update`"
+_ADDED_VALUE_HINT = Remedy(
+    "if a filter added `value` to records that had none, skip those with `jq "
+    "'select(.value)'`, and change them with {} or {}",
+    ("resolve",),
+    ("update",),
 )
 _NULL = msgspec.Raw(b"null")
 _TYPES = {"counter": ValueType.COUNTER, "set": ValueType.SET}

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from kvctl.transfer.formats.key_template import KeyTemplate
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.causality.dvvset import ValueType
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 
 CHARS_MAX = 32 * 1024 * 1024
 """Maximum length of a line or cell. It bounds the memory that an unclosed quote can consume."""
@@ -94,7 +94,7 @@ class RefusedRecordError(InvalidRequestError):
 
     kind = "usage"
 
-    def __init__(self, key: str, message: str, hint: str = "") -> None:
+    def __init__(self, key: str, message: str, hint: Hint = "") -> None:
         super().__init__(message, hint=hint)
         self.key = key
 

@@ -29,6 +29,7 @@ from kvctl.client.adaptive_window import AdaptiveWindow
 from kvctl.client.batch import Batch, follow_window
 from kvctl.client.outcome import has_cause
 from kvctl.client.request import PendingPut
+from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl.transfer.writes.unknown_attempt import AttemptFinder, Key
 from kvctl.transfer.writes.usable_nodes import UsableNodes
@@ -75,7 +76,7 @@ def backlog_error(request: BatchRequest) -> IndeterminateError | None:
     return IndeterminateError(
         "the write was stored, but older versions may remain as siblings on "
         f"{summarize_list(reply.backlogged)}, where memtables are waiting to be flushed",
-        hint="repeat this command when `kvctl status` shows that all nodes accept writes",
+        hint=Remedy("repeat this command when {} shows that all nodes accept writes", ("status",)),
     )
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, ClassVar
 
 from kvctl.errors import ClusterUnreachableError
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import IndeterminateError, StoreError
+from kvctl_node.errors import Hint, IndeterminateError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client.batch_protocols import BatchRequest
@@ -24,7 +25,7 @@ class OutageDetector:
 
     symptoms: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
     """The errors that indicate an outage if many occur consecutively."""
-    hint = "check `kvctl status` and `kvctl faults` for the cause"
+    hint: Hint = Remedy("check {} and {} for the cause", ("status",), ("faults",))
 
     def __init__(self, in_flight: int) -> None:
         self.consecutive_failures = 0
@@ -57,10 +58,5 @@ class OutageDetector:
         raise IndeterminateError(
             f"{self.error.message.rstrip('.')}; "
             f"{pluralize(indeterminate, 'record')} may or may not have been stored",
-            hint=join_hints("repeat the load when the nodes are reachable", self.error.hint),
+            hint=JoinedHints("repeat the load when the nodes are reachable", self.error._advice),
         )
-
-
-def join_hints(hint: str, other: str) -> str:
-    """Append a second hint, which may be empty."""
-    return f"{hint}; {other}" if other else hint

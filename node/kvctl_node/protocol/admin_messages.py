@@ -500,12 +500,6 @@ class NewMember(msgspec.Struct, frozen=True, kw_only=True):
     """The client, peer and event ports."""
 
 
-RETRY_HINT: Final = "ask again."
-"""The hint that marks a rejection as transient. Every release compares it, so it cannot change."""
-SILENT_PEER_HINT: Final = "resume any paused nodes and heal any network faults, then try again"
-"""The hint for a change that is blocked by a node that is connected but does not respond."""
-
-
 class ChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Arguments for adding, removing or resizing members, applied as a single change."""
 

@@ -453,6 +453,10 @@ class FailureCause(IntEnum):
     """The node is already coordinating `limits.requests_in_flight_max` requests."""
     TOO_MANY_SIBLINGS = 13
     """The key's siblings would exceed `limits.siblings_max` or `limits.record_bytes_max`."""
+    TOPOLOGY_CHANGING = 14
+    """The node is between two topologies, so the admin command may succeed if it is repeated."""
+    SILENT_PEER = 15
+    """A membership change needs a node that is connected, but does not respond."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

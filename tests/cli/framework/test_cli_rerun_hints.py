@@ -10,6 +10,7 @@ import pytest
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.global_options import GlobalOptions
+from kvctl.text.command_hints import command_line
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 
@@ -31,7 +32,7 @@ def test_the_hint_to_restore_a_directory_keeps_every_option(
 def test_a_suggestion_keeps_the_target_but_not_its_password() -> None:
     given = {"target": ["redis://al:secret@localhost:1"], "replace": [""]}
     command = Invocation(GlobalOptions(), given=given).suggest("bench", options=["--cleanup"])
-    assert command == "kvctl bench --cleanup --target redis://al@localhost:1"
+    assert command_line(command) == "kvctl bench --cleanup --target redis://al@localhost:1"
 
 
 @pytest.mark.parametrize(

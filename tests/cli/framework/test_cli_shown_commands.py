@@ -8,7 +8,12 @@ import subprocess
 import pytest
 
 from kvctl.cli.registry import COMMANDS
-from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, add_cluster_option, kvctl_command
+from kvctl.text.command_hints import (
+    CLUSTERLESS_COMMANDS,
+    command_arguments,
+    command_line,
+    format_hint,
+)
 from kvctl.text.wrap import wrap_text
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
@@ -106,26 +111,23 @@ def test_pasted_hint_works_for_any_key(
 
 
 def test_cluster_option_is_added_to_every_suggested_command() -> None:
-    known = list(COMMANDS)
-    text = (
-        "kvctl status shows why; `kvctl up` starts it. this kvctl keeps kvctl -c a down, kvctl ls."
+    text = "see `kvctl status`, then `kvctl up`. this kvctl keeps `kvctl -c a down`, `kvctl ls`."
+    assert format_hint(text, "") == text
+    assert format_hint(text, "shop") == (
+        "see `kvctl -c shop status`, then `kvctl -c shop up`. "
+        "this kvctl keeps `kvctl -c a down`, `kvctl ls`."
     )
-    assert add_cluster_option(text, None, known) == text
-    assert add_cluster_option(text, "shop", known) == (
-        "kvctl -c shop status shows why; `kvctl -c shop up` starts it. "
-        "this kvctl keeps kvctl -c a down, kvctl ls."
-    )
-    assert set(known) > CLUSTERLESS_COMMANDS
+    assert set(COMMANDS) > {name for name in CLUSTERLESS_COMMANDS if not name.startswith("-")}
 
 
 def test_apostrophes_do_not_hide_a_command_from_the_cluster_option() -> None:
     text = "the node's disk is full; run `kvctl status` to see the other nodes' disks"
-    assert "`kvctl -c shop status`" in add_cluster_option(text, "shop", list(COMMANDS))
+    assert "`kvctl -c shop status`" in format_hint(text, "shop")
 
 
 def test_key_that_looks_like_a_command_is_not_rewritten() -> None:
     for key in (OTHER_COMMAND, f"it's {OTHER_COMMAND}", f"\n{OTHER_COMMAND}", f"`{OTHER_COMMAND}`"):
-        line = kvctl_command("resolve", key, options=("--pick", "n1:1"))
-        named = add_cluster_option(f"it's safe to run `{line}`", "shop", list(COMMANDS))
+        line = command_line(command_arguments("resolve", [key], ["--pick", "n1:1"]))
+        named = format_hint(f"it's safe to run `{line}`", "shop")
         (shown,) = IN_BACKTICKS.findall(named)
         assert shell_arguments(shown) == ["-c", "shop", *shell_arguments(line)]

@@ -34,6 +34,7 @@ from kvctl.extensions.cassandra.local.processes import (
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.config.parsing import DECODE_ERRORS
@@ -199,7 +200,9 @@ class LocalCluster:
         return action_id
 
 
-_PURGE_HINT = "restore the file, or run `kvctl down --purge` to delete the cluster and its data"
+_PURGE_HINT = Remedy(
+    "restore the file, or run {} to delete the cluster and its data", ("down", "--purge")
+)
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from kvctl.extensions.cassandra.local.processes import node_processes
 from kvctl.extensions.cassandra.local.replication import Keyspace, range_replicas, user_keyspaces
 from kvctl.extensions.cassandra.local.tokens import ANY_DC, Replication, in_dc
 from kvctl.paths.selection import is_temporary_home
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.node_names import sort_names
 from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec
@@ -80,12 +81,13 @@ def check_wipe(cluster: LocalCluster, names: Sequence[str], empty: Collection[st
         )
     loss = estimate_loss(cluster, {*names, *empty})
     if loss.partitions:
-        remedy = "raise the replication factor if necessary and run `kvctl repair`"
+        remedy = Remedy("raise the replication factor if necessary and run {}", ("repair",))
         if others := sort_names(set(empty) - set(names)):
-            remedy = f"run `kvctl start {' '.join(others)}` to finish the earlier rebuild"
+            remedy = Remedy("run {} to finish the earlier rebuild", ("start", *others))
+        force = Remedy("run {} to accept the data loss", ("wipe", *names, "--force"))
         raise LastCopyError(
             f"wiping {', '.join(names)} would lose data: {'; '.join(loss.details)}",
-            hint=f"{remedy}, or run `kvctl wipe {' '.join(names)} --force` to accept the data loss",
+            hint=JoinedHints(remedy, force, separator=", or "),
         )
 
 
@@ -105,6 +107,9 @@ def check_decommission(
                 raise InvalidRequestError(
                     f"only {pluralize(remaining, 'node')} would remain{place}, fewer than the "
                     f"replication factor of keyspace {keyspace.name!r} ({factor})",
-                    hint="add a node first, or run `kvctl repair` and then lower the replication "
-                    "factor with ALTER KEYSPACE",
+                    hint=Remedy(
+                        "add a node first, or run {} and then lower the replication "
+                        "factor with ALTER KEYSPACE",
+                        ("repair",),
+                    ),
                 )

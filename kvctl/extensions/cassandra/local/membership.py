@@ -75,7 +75,7 @@ from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 CANCELED = "it was canceled"
 """The error of a change that `kvctl node cancel` ended."""
 _STEP_TIMEOUT_S = 120.0
-_FOLLOW_HINT = "run `kvctl node changes --watch` to follow it"
+_FOLLOW_HINT = Remedy("run {} to follow it", ("node", "changes", "--watch"))
 
 
 class CassandraMembers:

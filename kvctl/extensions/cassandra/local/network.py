@@ -100,7 +100,11 @@ class ProxiedNetwork:
         if self._runs_other_release():
             raise ClusterUnreachableError(
                 "the network proxy still runs another kvctl release; nothing was changed",
-                hint=f"run `kvctl restart --all` to switch to {VERSION}, then try again",
+                hint=Remedy(
+                    "run {} to switch to {version}, then try again",
+                    ("restart", "--all"),
+                    version=VERSION,
+                ),
             )
 
     def inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
@@ -231,7 +235,7 @@ class ProxiedNetwork:
             if process_state(proxy) is ProcessState.GONE:
                 raise NodeStartError(
                     f"the network proxy exited: {''.join(last_lines(self._log, 1))}",
-                    hint=f"see {self._log}, then run `kvctl up` to start it again",
+                    hint=Remedy("see {log}, then run {} to start it again", ("up",), log=self._log),
                 )
         raise WaitTimeoutError(
             f"the network proxy (process {proxy.pid}) is not responding",

@@ -18,12 +18,13 @@ from kvctl.extensions.cassandra.local.node_log import (
 from kvctl.extensions.cassandra.local.processes import active_nodes
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
-from kvctl.text.command_hints import Remedy
+from kvctl.text.command_hints import JoinedHints, Remedy
+from kvctl_node.errors import Hint
 
 _POLL_INTERVAL_S = 0.25
 _EXTENSIONS_MAX = 10
 """How many times longer than the timeout a startup may take while it keeps making progress."""
-_STATUS_HINT = "increase --timeout, or check `kvctl status` for the cause"
+_STATUS_HINT = Remedy("increase --timeout, or check {} for the cause", ("status",))
 _STREAMING_FAILED = "Not starting client transports"
 
 
@@ -95,13 +96,16 @@ def startup_error(cluster: LocalCluster, name: str, problem: str) -> NodeStartEr
     path = cluster.directory.log_path(name)
     lines = failure_lines(path)
     quoted = " | ".join(lines)
-    hint = f"run `kvctl logs {name}` to see the full log"
+    hint: Hint = Remedy("run {} to see the full log", ("logs", name))
     if not lines:
         hint = "check whether the system killed it for lack of memory"
     elif "OutOfMemoryError" in quoted or "heap" in quoted:
-        hint = f"run `kvctl config set {larger_heap(cluster)}` to enlarge the heap"
+        hint = Remedy("run {} to enlarge the heap", ("config", "set", larger_heap(cluster)))
     elif changed := ", ".join(cluster.state.settings):
-        hint += f"; if a setting ({changed}) is the cause, run `kvctl config set NAME=default`"
+        reset = ("config", "set", "NAME=default")
+        hint = JoinedHints(
+            hint, Remedy("if a setting ({names}) is the cause, run {}", reset, names=changed)
+        )
     return NodeStartError(f"{name} {problem}: {quoted or 'its log is empty'}", hint=hint)
 
 

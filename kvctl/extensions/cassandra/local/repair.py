@@ -29,8 +29,9 @@ from kvctl.extensions.cassandra.local.replication import (
 )
 from kvctl.processes.discovery import running_nodes
 from kvctl.schemas.replication import RangeComparison
+from kvctl.text.command_hints import Remedy
 from kvctl_node.config.data_centers import unknown_dc_error
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import Hint, InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
 Pair = tuple[str, str]
@@ -92,7 +93,7 @@ def wait_until_equal(cluster: LocalCluster, left_s: Callable[[], float]) -> None
     placement = _placement(cluster, keyspaces)
     for one, other in sorted(_shared_ranges(placement)):
         obstacle = f"the comparison of {one} and {other} did not finish"
-        hint = "increase --timeout; each pair of nodes takes a few seconds to compare"
+        hint: Hint = "increase --timeout; each pair of nodes takes a few seconds to compare"
         is_equal = False
         with suppress(WaitTimeoutError):
             while not is_equal:
@@ -100,7 +101,9 @@ def wait_until_equal(cluster: LocalCluster, left_s: Callable[[], float]) -> None
                 is_equal = row is None or not row.leaves_differing
                 if not is_equal:
                     obstacle = f"{one} and {other} have different data"
-                    hint = "run `kvctl repair`; Cassandra does not repair in the background"
+                    hint = Remedy(
+                        "run {}; Cassandra does not repair in the background", ("repair",)
+                    )
                     if left_s() <= _RECHECK_INTERVAL_S:
                         break
                     time.sleep(_RECHECK_INTERVAL_S)

@@ -28,9 +28,10 @@ from kvctl.extensions.cassandra.local.keyspace import (
     ensure_keyspace,
     truncate_tables,
 )
+from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
+from kvctl_node.errors import Hint, IndeterminateError, InvalidRequestError, StoreError
 
 Objects = dict[str, str]
 """A digest of each object's definition, in creation order, by a name such as `TABLE shop.users`."""
@@ -185,12 +186,13 @@ def _located(error: StoreError, statement: Statement) -> StoreError:
     line, message = statement.line, error.message
     if position := _POSITION.match(message):  # A syntax error counts from the statement's start.
         line, message = line + max(int(position[1]), 1) - 1, message[position.end() :]
-    hint = "fix the cause and repeat the command, which continues from this statement"
+    hint: Hint = "fix the cause and repeat the command, which continues from this statement"
     for symptom, setting in _NEEDED_SETTINGS.items():
         if symptom.lower() in message.lower():
-            hint = (
-                f"run `kvctl config set {setting}` and `kvctl restart --all`, then repeat the "
-                "command; in Python, add the setting to `settings`"
+            hint = Remedy(
+                "run {} and {}, then repeat the command; in Python, add the setting to `settings`",
+                ("config", "set", setting),
+                ("restart", "--all"),
             )
     return type(error)(escape_unprintable(f"{statement.path}, line {line}: {message}"), hint=hint)
 

@@ -57,7 +57,7 @@ from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.ports import check_ports, find_ports, is_free
 from kvctl.processes.supervisor import DOWN, schedule_action, set_paused
 from kvctl.schemas.cluster import DownDocument
-from kvctl.text.command_hints import Remedy
+from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
@@ -151,7 +151,11 @@ def _check_same_version(cluster: LocalCluster, requested: str | None) -> None:
     if requested not in (None, version, series_of(version), release_of(version)):
         raise ContradictionError(
             f"cluster {cluster.config.name!r} runs Cassandra {version}, not {requested}",
-            hint=f"omit --cassandra-version to keep the current version, or {IMMUTABLE_HINT}",
+            hint=JoinedHints(
+                "omit --cassandra-version to keep the current version",
+                IMMUTABLE_HINT,
+                separator=", or ",
+            ),
         )
 
 

@@ -18,6 +18,7 @@ from aiohttp import web
 
 from kvctl.extensions.gateways.http.responses import HttpError
 from kvctl.gateway.host_header import host_name
+from kvctl.text.command_hints import Remedy
 
 _HOST_NAMES: Final = ("127.0.0.1", "localhost", "::1")
 
@@ -47,7 +48,8 @@ def check_token(request: web.BaseRequest, token: bytes) -> None:
             401,
             "unauthorized",
             "the token is missing or incorrect",
-            hint="send the header `Authorization: Bearer TOKEN`; `kvctl exec` sets "
-            "KVCTL_HTTP_TOKEN",
+            hint=Remedy(
+                "send the header `Authorization: Bearer TOKEN`; {} sets KVCTL_HTTP_TOKEN", ("exec",)
+            ),
             headers={"WWW-Authenticate": 'Bearer realm="kvctl"'},
         )

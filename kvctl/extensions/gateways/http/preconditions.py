@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from aiohttp import web
 
 from kvctl.client.results import GetResult
-from kvctl_node.errors import ConditionFailedError, InvalidRequestError
+from kvctl_node.errors import ConditionFailedError, Hint, InvalidRequestError
 
 CONDITIONAL_HEADERS: Final = ("If-Match", "If-None-Match", "If-Unmodified-Since")
 
@@ -98,7 +98,7 @@ def precondition_error(current: GetResult) -> ConditionFailedError:
 
 
 def reject_headers(
-    request: web.BaseRequest, names: Sequence[str], reason: str, *, hint: str
+    request: web.BaseRequest, names: Sequence[str], reason: str, *, hint: Hint
 ) -> None:
     """Raise `InvalidRequestError` if the request has one of the headers."""
     for name in names:

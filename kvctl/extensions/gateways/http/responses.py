@@ -14,6 +14,7 @@ from kvctl.schemas.cluster import ErrorDetails, ErrorDocument
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import (
     ConditionFailedError,
+    Hint,
     IndeterminateError,
     InvalidRequestError,
     StoreError,
@@ -55,7 +56,7 @@ class HttpError(KvctlError):
         kind: str,
         message: str,
         *,
-        hint: str = "",
+        hint: Hint = "",
         headers: Mapping[str, str] | None = None,
         exit_code: ExitCode = ExitCode.USAGE,
     ) -> None:

@@ -40,6 +40,7 @@ from kvctl.extensions.gateways.http.responses import (
 from kvctl.gateway.gateway_types import POLL_ONLY_HEADER
 from kvctl.gateway.settings import Access
 from kvctl.schemas.http import KeyPageDocument
+from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import parse_ttl
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
@@ -184,8 +185,12 @@ class HttpApi:
                 request,
                 CONDITIONAL_HEADERS,
                 "on this key: only a linearizable key can be written conditionally",
-                hint="create the cluster with `kvctl up --linearizable PREFIX`, or send "
-                f"{CONTEXT_HEADER} to keep concurrent writes as siblings",
+                hint=Remedy(
+                    "create the cluster with {}, or send {context_header} to keep "
+                    "concurrent writes as siblings",
+                    ("up", "--linearizable", "PREFIX"),
+                    context_header=CONTEXT_HEADER,
+                ),
             )
             return None
         if "If-Match" not in request.headers:  # which takes precedence over a date

@@ -23,8 +23,6 @@ from kvctl_node.protocol.admin_messages import (
     CHANGES,
     CONFIGURED,
     LOST,
-    RETRY_HINT,
-    SILENT_PEER_HINT,
     Blocker,
     ChangeRequest,
     ChangesAnswer,
@@ -208,7 +206,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         """
         chain = self.consensus.topology_log
         if chain.active is not chain.newest and not (recovery and chain.may_be_stale):
-            raise UnavailableError("the node is switching to a newer topology", RETRY_HINT)
+            raise _topology_changing_error("the node is switching to a newer topology")
         return chain.newest
 
     def _require_healthy_replicas(
@@ -265,7 +263,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             if silent := sort_names(
                 name for name in running if not self.liveness.is_heard(name, now)
             ):
-                raise UnavailableError(f"cannot reach {', '.join(silent)}", SILENT_PEER_HINT)
+                raise _silent_peers_error(silent)
             others -= {*running, self.ring.name}
         if not others:
             return
@@ -279,14 +277,18 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
     def _unreachable_error(
         self, names: Sequence[str], leaving: Collection[str]
     ) -> UnavailableError:
-        error = UnavailableError(f"cannot reach {', '.join(names)}", SILENT_PEER_HINT)
-        if stopped := [name for name in names if name not in self.liveness.connected]:
-            error.hint = f"run `kvctl start {' '.join(stopped)}` to start the stopped nodes"
-            if set(stopped) <= set(leaving):
-                error.hint += (
-                    " so that they can hand off their data, or use --lost to force-remove them"
-                )
-                error._cause = FailureCause.LEAVING_NODE_STOPPED
+        stopped = [name for name in names if name not in self.liveness.connected]
+        if not stopped:
+            return _silent_peers_error(names)
+        error = UnavailableError(
+            f"cannot reach {', '.join(names)}",
+            f"run `kvctl start {' '.join(stopped)}` to start the stopped nodes",
+        )
+        if set(stopped) <= set(leaving):
+            error.hint += (
+                " so that they can hand off their data, or use --lost to force-remove them"
+            )
+            error._cause = FailureCause.LEAVING_NODE_STOPPED
         return error
 
     def _require_majority(self, voters: Sequence[str], reachable: Collection[str]) -> None:
@@ -338,7 +340,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             raise InvalidRequestError("no membership change is in progress")
         if current.phase == Phase.SWITCHED:
             if current.goal is not None and current.new != current.goal.placement:
-                raise UnavailableError("the current step must finish first", RETRY_HINT)
+                raise _topology_changing_error("the current step must finish first")
             raise InvalidRequestError(
                 "cannot cancel the membership change: reads have already switched to the new "
                 "replicas",
@@ -373,7 +375,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         if request.force_from is None:
             self.consensus.request_topology(declare_lost(current, request.names))
         elif request.force_from != self.consensus.topology_log.epoch:
-            raise UnavailableError("the node's topology differs from that of its peers", RETRY_HINT)
+            raise _topology_changing_error("the node's topology differs from that of its peers")
         else:
             forced = force_lost(current, request.names, request.new_disks, request.above)
             if forced.epoch > FORCED_EPOCH_MAX:
@@ -383,6 +385,21 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 )
             self.consensus.force(forced, now)
         return self.on_changes(request, now)
+
+
+def _topology_changing_error(message: str) -> UnavailableError:
+    error = UnavailableError(message, "try again")
+    error._cause = FailureCause.TOPOLOGY_CHANGING
+    return error
+
+
+def _silent_peers_error(names: Sequence[str]) -> UnavailableError:
+    error = UnavailableError(
+        f"cannot reach {', '.join(names)}",
+        "resume any paused nodes and heal any network faults, then try again",
+    )
+    error._cause = FailureCause.SILENT_PEER
+    return error
 
 
 def _previews_force_removal(request: ChangeRequest) -> bool:

@@ -17,8 +17,9 @@ from kvctl.cluster.membership.manager import Members
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import StoreError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, AdminCommand, ChangesAnswer
+from kvctl_node.protocol.client_messages import FailureCause
 
 Responses = dict[str, ChangesAnswer]
 START_S = 100.0
@@ -40,6 +41,13 @@ def answers(names: str = "n1 n2 n3", members: str = "n1 n2 n3", **fields: Any) -
 
 def answer(members: str = "n1 n2 n3", **fields: Any) -> ChangesAnswer:
     return answers("n1", members, **fields)["n1"]
+
+
+def rejection(cause: FailureCause, hint: str = "") -> UnavailableError:
+    """Return a node's rejection of a command, with the cause that the node reports."""
+    error = UnavailableError("not now", hint)
+    error._cause = cause
+    return error
 
 
 def suggested(text: str) -> list[str]:

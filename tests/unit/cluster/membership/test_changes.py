@@ -34,8 +34,10 @@ from kvctl.errors import (
 )
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import ConfigError, InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, PlanAnswer
+from kvctl_node.protocol.admin_messages import ChangeRequest, PlanAnswer
+from kvctl_node.protocol.client_messages import FailureCause
 from tests.unit.cluster.membership.mock_deployment import mock_deployment
+from tests.unit.cluster.membership.scripted_cluster import rejection
 from tests.unit.cluster.membership.test_progress import changes_response
 
 CONFIG = ClusterConfig(
@@ -269,11 +271,12 @@ def test_force_remove_timeout_says_that_the_nodes_keep_retrying() -> None:
 
 
 def test_planning_is_retried_while_a_node_switches_topology() -> None:
-    hints = iter([RETRY_HINT, RETRY_HINT, "", "kvctl up"])
+    changing = rejection(FailureCause.TOPOLOGY_CHANGING)
+    errors = iter([changing, changing, None, rejection(FailureCause.OTHER, "kvctl up")])
 
     def ask(asked: dict[str, ChangeRequest], _: object) -> dict[str, PlanAnswer]:
-        if hint := next(hints):
-            raise UnavailableError("n1 refuses.", hint)
+        if error := next(errors):
+            raise error
         return dict.fromkeys(asked, PLAN)
 
     nodes: Any = SimpleNamespace(names=("n1", "n2"), dcs={"n1": "", "n2": ""}, query=ask)

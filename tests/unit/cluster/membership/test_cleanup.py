@@ -9,25 +9,22 @@ from msgspec.structs import replace
 
 from kvctl.cluster.membership.cancel import opposite_change, roll_back
 from kvctl.cluster.membership.finalize import finalize_change, removable_nodes
+from kvctl.cluster.membership.manager import _PARTWAY_HINT
 from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ContradictionError, WaitTimeoutError
+from kvctl.text.command_hints import JoinedHints
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import (
-    CANCEL,
-    CHANGE,
-    CONFIGURED,
-    LOST,
-    RETRY_HINT,
-    ShareChange,
-)
+from kvctl_node.protocol.admin_messages import CANCEL, CHANGE, CONFIGURED, LOST, ShareChange
+from kvctl_node.protocol.client_messages import FailureCause
 from kvctl_node.topology.transitions import FORCED_EPOCH_GAP as GAP
 from tests.unit.cluster.membership.scripted_cluster import (
     ScriptedCluster,
     answer,
     answers,
+    rejection,
     suggested,
 )
 from tests.unit.cluster.membership.test_proposals import FOUR, PLAN
@@ -241,7 +238,7 @@ def test_a_rollback_goes_to_an_intact_member_with_the_newest_topology_and_is_ret
     cluster = ScriptedCluster(
         answers("n1") | answers("n2", uuid="new", **step) | answers("n3", **step)
     )
-    cluster.on(CANCEL, lambda *_: UnavailableError("busy", RETRY_HINT))
+    cluster.on(CANCEL, lambda *_: rejection(FailureCause.TOPOLOGY_CHANGING))
     with pytest.raises(
         WaitTimeoutError, match=r"nothing was canceled within 1 s: .*step"
     ) as caught:
@@ -349,7 +346,7 @@ def test_cancel_cannot_bring_back_the_nodes_that_have_left():
 
 @pytest.mark.parametrize(
     ("hint", "parts"),
-    [("", 1), ("run `x`", 2), ("run `kvctl node cancel` to finish the rollback", 1)],
+    [("", 1), ("run `x`", 2), (JoinedHints("run `x`", _PARTWAY_HINT), 2)],
 )
 def test_a_failed_undo_says_how_to_finish_the_rollback(hint, parts):
     cluster = stopped_partway(RECORD)

@@ -24,14 +24,18 @@ from kvctl_node.protocol.admin_messages import (
     CHANGE,
     CONFIGURED,
     LOST,
-    RETRY_HINT,
-    SILENT_PEER_HINT,
     ChangeRequest,
     NewMember,
     PlanAnswer,
     ShareChange,
 )
-from tests.unit.cluster.membership.scripted_cluster import ScriptedCluster, answers, suggested
+from kvctl_node.protocol.client_messages import FailureCause
+from tests.unit.cluster.membership.scripted_cluster import (
+    ScriptedCluster,
+    answers,
+    rejection,
+    suggested,
+)
 from tests.unit.cluster.membership.test_force_removal import force_removal, obeying
 
 FOUR = "n1 n2 n3 n4"
@@ -78,22 +82,22 @@ def test_intact_members_of_the_affected_data_center_plan_first(request_, order):
 
 
 @pytest.mark.parametrize(
-    ("running", "gives_up", "hint", "command"),
+    ("running", "gives_up", "cause", "command"),
     [
-        ("n1", False, SILENT_PEER_HINT, "kvctl resume n2 n3"),
-        ("n1", True, SILENT_PEER_HINT, "kvctl resume n2"),
-        ("n1 n2", True, SILENT_PEER_HINT, "kvctl heal"),
-        ("n1", False, RETRY_HINT, "kvctl status"),
-        ("n1", False, "run `this`", "this"),
+        ("n1", False, FailureCause.SILENT_PEER, "kvctl resume n2 n3"),
+        ("n1", True, FailureCause.SILENT_PEER, "kvctl resume n2"),
+        ("n1 n2", True, FailureCause.SILENT_PEER, "kvctl heal"),
+        ("n1", False, FailureCause.TOPOLOGY_CHANGING, "kvctl status"),
+        ("n1", False, FailureCause.OTHER, "this"),
     ],
 )
-def test_a_rejected_plan_names_the_command_that_helps(running, gives_up, hint, command):
+def test_a_rejected_plan_names_the_command_that_helps(running, gives_up, cause, command):
     cluster = ScriptedCluster(answers(running))
-    cluster.on(CHANGE, lambda *_: UnavailableError("not now", hint))
+    cluster.on(CHANGE, lambda *_: rejection(cause, "run `this`"))
     with pytest.raises(UnavailableError, match="not now") as caught:
         plan_change(cluster, cluster.admin(), ChangeRequest(remove=("n3",), gives_up=gives_up))
     assert suggested(caught.value.hint) == [command]
-    assert (cluster.elapsed_s > 0) == (hint == RETRY_HINT)
+    assert (cluster.elapsed_s > 0) == (cause == FailureCause.TOPOLOGY_CHANGING)
 
 
 def test_a_rejection_after_unanswered_commits_names_the_nodes_that_may_have_proposed():

@@ -14,8 +14,10 @@ from kvctl.cluster.membership.propose import INDETERMINATE_ERRORS, plan_change
 from kvctl.cluster.state.process_registry import ClusterRun, NodeRun
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, ChangesAnswer
+from kvctl_node.protocol.admin_messages import ChangeRequest, ChangesAnswer
+from kvctl_node.protocol.client_messages import FailureCause
 from tests.unit.cluster.membership.mock_deployment import mock_deployment
+from tests.unit.cluster.membership.scripted_cluster import rejection
 from tests.unit.cluster.membership.test_progress import changes_response
 
 Answers = dict[str, ChangesAnswer]
@@ -102,7 +104,7 @@ def test_cancel_reports_a_vote_that_stays_undecided(answers: Answers, reason: st
 
 def test_cancel_is_repeated_until_the_rollback_wins() -> None:
     nodes = scripted_nodes(adding_n4(5), adding_n4(5), adding_n4(6), stable(7))
-    nodes.query_one.side_effect = [UnavailableError("switching", RETRY_HINT), None, None]
+    nodes.query_one.side_effect = [rejection(FailureCause.TOPOLOGY_CHANGING), None, None]
     roll_back(mock_deployment(run=N4_PROPOSED), nodes, timeout_s=30)
     assert nodes.query_one.call_count == 3
 

@@ -193,7 +193,7 @@ def test_seen_left_accepts_a_node_that_is_no_longer_a_member() -> None:
 def test_timeout_hint_suggests_more_time_only_if_waiting_can_help(
     text: str, missing: str, expected: str
 ) -> None:
-    assert timeout_hint(text, missing).startswith(expected)
+    assert str(timeout_hint(text, missing)).startswith(expected)
 
 
 @pytest.mark.parametrize(
@@ -358,4 +358,4 @@ def test_timeout_names_a_hold_on_pending_hints(condition: str, is_held: bool) ->
     queues["n3"]["queues"][0]["held"] = is_held
     reason = unmet_reason(condition, changes=topologies(), hints=queues)
     assert ("hints hold" in reason) == is_held
-    assert ("hints release" in timeout_hint(condition, reason)) == is_held
+    assert ("hints release" in str(timeout_hint(condition, reason))) == is_held
