@@ -18,7 +18,7 @@ from kvctl.extensions.targets.redis_errors import DRIVER_ERRORS, unavailable_err
 from kvctl.extensions.targets.tls import tls_context
 from kvctl.text.store_url import StoreUrl, split_server
 
-_NAME_MISMATCHES = (62, 64)
+NAME_MISMATCHES = (62, 64)
 """OpenSSL's codes for a certificate that does not list a host name or an IP address."""
 
 
@@ -100,7 +100,7 @@ def _tls_connection(url: StoreUrl, context: ssl.SSLContext) -> type[Connection]:
                 try:
                     secured = context.wrap_socket(open_socket(), server_hostname=name)
                 except ssl.SSLCertVerificationError as error:
-                    if error.verify_code not in _NAME_MISMATCHES:
+                    if error.verify_code not in NAME_MISMATCHES:
                         raise
                     mismatches.append(error)
                 else:

@@ -7,18 +7,14 @@ therefore works without it.
 from __future__ import annotations
 
 import re
+import ssl
 from typing import Any, NamedTuple
 
 from redis import Redis
-from redis.exceptions import AuthenticationError, ResponseError
+from redis.exceptions import AuthenticationError, NoPermissionError, ResponseError
 
-from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
-from kvctl.extensions.targets.redis_clients import connect, open_client
-from kvctl.extensions.targets.redis_errors import (
-    DRIVER_ERRORS,
-    is_bad_certificate,
-    unavailable_error,
-)
+from kvctl.extensions.targets.redis_clients import NAME_MISMATCHES, connect, open_client
+from kvctl.extensions.targets.redis_errors import DRIVER_ERRORS, find_cause, unavailable_error
 from kvctl.text.escaping import shell_join
 from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import UnavailableError
@@ -139,9 +135,8 @@ def _routed_addresses(first: str, url: StoreUrl) -> set[str]:
         with client:
             return {node.name for node in client.get_nodes()}
     except DRIVER_ERRORS as error:
-        failure = unavailable_error(f"{first} denied a command", error, url)
-        if failure.hint == PERMISSION_HINT:
-            raise failure from error
+        if find_cause(error, NoPermissionError):
+            raise unavailable_error(f"{first} denied a command", error, url) from error
         return set()  # The cluster may recover. Until then, each request reports the failure.
 
 
@@ -157,8 +152,8 @@ def _verify_certificate(master: str, url: StoreUrl) -> None:
         with connect(master, url) as client:
             client.cluster("SLOTS")
     except UnavailableError as error:
-        if not is_bad_certificate(error):
+        if not (cause := find_cause(error, ssl.SSLCertVerificationError)):
             return
-        if "mismatch" in error.message:
+        if cause.verify_code in NAME_MISMATCHES:
             error.hint = "set its cluster-announce-hostname to a name that its certificate lists"
         raise

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-import ssl
 from collections.abc import Iterator
+from typing import TypeVar
 
 from redis.exceptions import (
     AuthenticationError,
@@ -21,6 +21,7 @@ from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, without_secrets
 from kvctl_node.errors import UnavailableError
 
+_E = TypeVar("_E", bound=BaseException)
 DRIVER_ERRORS = (RedisError, RedisClusterException, OSError)
 """The exceptions that redis-py raises. Its cluster client has a separate exception hierarchy."""
 _UNSENT = re.compile(r"connecting to|writing to socket|max number of clients reached")
@@ -45,17 +46,16 @@ def is_indeterminate(error: BaseException) -> bool:
     return not _UNSENT.search(str(error))
 
 
-def is_bad_certificate(error: BaseException) -> bool:
-    """Return whether `error` follows from a server's certificate that could not be verified."""
-    return any(isinstance(cause, ssl.SSLCertVerificationError) for cause in _causes(error))
+def find_cause(error: BaseException, kind: type[_E]) -> _E | None:
+    """Return the first exception of type `kind` among `error` and its causes, if there is one."""
+    return next((each for each in (error, *_causes(error)) if isinstance(each, kind)), None)
 
 
 def unavailable_error(summary: str, error: BaseException, url: StoreUrl) -> UnavailableError:
     """Return the error for a request that was definitely not applied, and redact `error`."""
     # The cluster client reports a denied `CLUSTER SLOTS` as "Cluster mode is not enabled".
-    denials = [each for each in (error, *_causes(error)) if isinstance(each, NoPermissionError)]
-    if denials:
-        return UnavailableError(f"{summary}: {redact(denials[0], url)}", hint=PERMISSION_HINT)
+    if denial := find_cause(error, NoPermissionError):
+        return UnavailableError(f"{summary}: {redact(denial, url)}", hint=PERMISSION_HINT)
     needs_login = isinstance(error, AuthenticationError) or "Authentication required" in str(error)
     hint = LOGIN_HINT if needs_login else ""
     return UnavailableError(f"{summary}: {redact(error, url)}", hint=hint)

@@ -11,7 +11,7 @@ from redis import exceptions as failures
 
 from kvctl.extensions.targets import redis_clients
 from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
-from kvctl.extensions.targets.redis_errors import is_bad_certificate, unavailable_error
+from kvctl.extensions.targets.redis_errors import find_cause, unavailable_error
 from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
 from tests.unit.extensions.targets.test_rejections import cluster_error
@@ -96,8 +96,9 @@ def verification_error(code):
 
 
 def test_a_bad_certificate_is_found_anywhere_among_the_causes():
-    assert is_bad_certificate(cluster_error(failures.ConnectionError(), verification_error(20)))
-    assert not is_bad_certificate(cluster_error(failures.ConnectionError(), ssl.SSLError()))
+    bad, kind = verification_error(20), ssl.SSLCertVerificationError
+    assert find_cause(cluster_error(failures.ConnectionError(), bad), kind) is bad
+    assert find_cause(cluster_error(failures.ConnectionError(), ssl.SSLError()), kind) is None
 
 
 class Member:

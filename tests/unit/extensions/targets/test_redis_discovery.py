@@ -185,16 +185,17 @@ def test_a_denied_slot_map_is_reported_but_an_outage_is_left_to_the_requests(ser
     assert caught.value.hint == PERMISSION_HINT
 
 
-def untrusted(reason):
+def untrusted(reason, code=62):
     failure = failures.ConnectionError(reason)
     failure.__cause__ = ssl.SSLCertVerificationError()
+    failure.__cause__.verify_code = code
     return Server(failure=failure)
 
 
-@pytest.mark.parametrize("reason", ["IP address mismatch", "unknown issuer"])
-def test_a_master_with_a_bad_certificate_stops_the_discovery(servers, reason):
+@pytest.mark.parametrize(("reason", "code"), [("IP address mismatch", 64), ("unknown issuer", 20)])
+def test_a_master_with_a_bad_certificate_stops_the_discovery(servers, reason, code):
     servers["a:1"] = Server("cluster", members={"a:1": member(), "c:3": member(), "b:2": member()})
-    servers["c:3"], servers["b:2"] = servers["a:1"], untrusted(reason)
+    servers["c:3"], servers["b:2"] = servers["a:1"], untrusted(reason, code)
     with pytest.raises(UnavailableError, match=f"b:2.*{reason}") as caught:
         discover("a:1", parse_url("rediss://a:1"))
     assert ("cluster-announce-hostname" in caught.value.hint) == ("mismatch" in reason)
