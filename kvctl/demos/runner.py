@@ -45,6 +45,7 @@ from kvctl.demos.transcript import (
 )
 from kvctl.demos.variables import Variables
 from kvctl.demos.workload import BenchWorkload, Workload, start_workload
+from kvctl.engine.faults import UNKNOWN_FAULT
 from kvctl.errors import ExitCode
 from kvctl.processes.polling import poll
 from kvctl.processes.signal_deferral import defer_signals
@@ -472,7 +473,7 @@ def with_cleanup(result: Result, failures: list[CleanupFailure]) -> Result:
 def _has_nothing_to_heal(arguments: Sequence[str], result: CommandResult) -> bool:
     """Return True if `heal ID` was rejected because that fault is no longer active."""
     names_a_fault = arguments[0] == "heal" and any(map(_FAULT_ID.fullmatch, arguments))
-    return names_a_fault and result.code == ExitCode.USAGE and "unknown fault" in result.stderr
+    return names_a_fault and result.code == ExitCode.USAGE and UNKNOWN_FAULT in result.stderr
 
 
 def _cleanup_problem(step: Step, arguments: Sequence[str], result: CommandResult) -> str:

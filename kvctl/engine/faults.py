@@ -14,6 +14,8 @@ from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 
 HOST_EFFECTS = ("skew_ms", "disk_delay_ms", "disk_full")
 """The fields of `FaultOptions` that apply to nodes instead of links."""
+UNKNOWN_FAULT = "unknown fault"
+"""The start of the error for an inactive ID. A scenario finds it in the output of `heal`."""
 
 
 class FaultOptions(NamedTuple):
@@ -70,6 +72,13 @@ def disk_effect(
             hint="use either --full or --delay DURATION",
         )
     return FaultOptions(disk_full=full, disk_delay_ms=delay_ms, for_s=for_s, hidden=hidden)
+
+
+def unknown_fault_error(fault_id: str, active: Iterable[str]) -> InvalidRequestError:
+    """Return the error for an ID that is not one of the `active` IDs."""
+    ids = ", ".join(active)
+    hint = f"use the ID of an active fault: {ids}" if ids else "no faults are active"
+    return InvalidRequestError(f"{UNKNOWN_FAULT} {str(fault_id)!r}", hint)
 
 
 def new_fault(

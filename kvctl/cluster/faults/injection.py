@@ -49,7 +49,7 @@ from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.version_skew import reject_other_releases
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
-from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
+from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault, unknown_fault_error
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import ClusterNotFoundError, WaitTimeoutError
@@ -378,12 +378,7 @@ class Network:
     def _check_known(self, config: ClusterConfig, fault_id: str) -> None:
         active = [fault.id for fault in self._active_faults(config)]
         if fault_id not in active and fault_id not in self._run.faults:
-            raise InvalidRequestError(
-                f"unknown fault {fault_id!r}",
-                hint=f"use the ID of an active fault: {', '.join(active)}"
-                if active
-                else "no faults are active",
-            )
+            raise unknown_fault_error(fault_id, active)
 
     def _query(
         self,

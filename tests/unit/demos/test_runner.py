@@ -12,6 +12,7 @@ import pytest
 from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import ScenarioError, parse_scenario
+from kvctl.engine.faults import unknown_fault_error
 from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CleanupFailure, Result, Verdict
 
@@ -242,6 +243,20 @@ run = "kvctl heal $fault"
 [[finally]]
 run = "kvctl start --all"
 """
+
+
+@pytest.mark.parametrize("has_ended", [True, False])
+def test_cleanup_ignores_only_the_usage_error_for_a_fault_that_has_ended(has_ended: bool) -> None:
+    message = unknown_fault_error("f1", []).message if has_ended else "unknown option -x"
+    executor = ScriptedExecutor(
+        partition=[json_result({"id": "f1"})],
+        put=[json_result({}, 3)],
+        heal=[CommandResult(2, b"", f"error: {message}\n")],
+        start=[json_result({})],
+    )
+    runner = make_runner(CLEANUP, executor)
+    runner.run()
+    assert (runner.clean_up() == []) == has_ended
 
 
 def test_cleanup_runs_after_a_failed_check() -> None:

@@ -7,7 +7,14 @@ from contextlib import contextmanager, suppress
 
 from msgspec.structs import replace
 
-from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault, require_supported
+from kvctl.engine.faults import (
+    FaultOptions,
+    Healed,
+    Injected,
+    new_fault,
+    require_supported,
+    unknown_fault_error,
+)
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import (
@@ -155,11 +162,7 @@ class ProxiedNetwork:
         with self._edit() as plan:
             active = self.faults()
             if fault_id and fault_id not in plan.selectors:
-                ids = ", ".join(fault.id for fault in active)
-                raise InvalidRequestError(
-                    f"unknown fault {str(fault_id)!r}",
-                    hint=f"use the ID of an active fault: {ids}" if ids else "no faults are active",
-                )
+                raise unknown_fault_error(fault_id, (fault.id for fault in active))
             healed = [key for key in plan.selectors if fault_id in ("", key)]
             plan.faults = [fault for fault in plan.faults if fault.id not in healed]
             for key in healed:
