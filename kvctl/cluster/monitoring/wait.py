@@ -51,6 +51,7 @@ from kvctl_node.protocol.status import MemberBelief
 _LEFT = "left the cluster without being stopped"
 _CHANGING, _REBUILDING = "a membership change is in progress", "is rebuilding"
 _HELD = "hint delivery is paused by `hints hold`"
+_SEES = "sees {} as {}"
 _REQUEST_TIMEOUT_S = 0.5
 _POLL_INTERVAL_S = 0.05
 
@@ -115,7 +116,7 @@ def _active_streaming(
 def timeout_hint(text: str, missing: str) -> Hint:
     """Return the hint for a timeout. It suggests more time only if waiting longer could help."""
     name, liveness = parse_seen(text) or ("", "")
-    if liveness == "suspect" and " as down" in missing:
+    if liveness == "suspect" and _SEES.format(name, "down") in missing:
         return Remedy(
             "{name} has already gone from suspect to down; wait for `'seen {name}=down'` "
             "instead, or see {} for the difference",
@@ -189,10 +190,8 @@ def check_seen(nodes: AdminClient, member: str, liveness: str) -> str:
     if not any(member in row for row in rows.values()):
         check_names(nodes.names, [member])
     others = {name: _liveness_state(row, member) for name, row in rows.items()}
-    wrong = [
-        f"{name} sees {member} as {state}" for name, state in others.items() if state != liveness
-    ]
-    return summarize_list(wrong)
+    wrong = {name: state for name, state in others.items() if state != liveness}
+    return summarize_list(f"{name} {_SEES.format(member, state)}" for name, state in wrong.items())
 
 
 def check_noticed(nodes: AdminClient) -> str:
