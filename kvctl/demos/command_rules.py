@@ -52,8 +52,7 @@ def _parse(words: Sequence[str], unknown: tuple[str, ...], *, with_values: bool)
         if isinstance(command, Command):
             rest = command.parse_options(rest, given)
     except InvalidRequestError as error:
-        culprit = error.path if isinstance(error, UnknownCommandError) else error.rejected or ""
-        if is_unknown(culprit):
+        if is_unknown(rejected_name(error)):
             return
         raise
     if not with_values or given.keys() & {"help", "version"}:
@@ -69,6 +68,11 @@ def _parse(words: Sequence[str], unknown: tuple[str, ...], *, with_values: bool)
     for param in command.parameters:
         if param.name in given and not any(map(is_unknown, given[param.name])):
             param.parse(given[param.name])
+
+
+def rejected_name(error: InvalidRequestError) -> str:
+    """Return the command or option that the parser did not recognize, or "" for another error."""
+    return error.path if isinstance(error, UnknownCommandError) else error.rejected or ""
 
 
 def _check_ends(step: Step) -> None:

@@ -17,6 +17,7 @@ from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command
 from kvctl.cli.registry import COMMANDS
 from kvctl.demos.command_executor import CommandResult, run_on_engine
+from kvctl.demos.command_rules import rejected_name
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario, ScenarioCluster
 from kvctl.demos.step import Step
@@ -134,7 +135,7 @@ def _check_supported(engine: Engine, step: Step) -> None:
             return
         command.parse_options(rest, given)
     except InvalidRequestError as error:
-        if step.expects_usage_error and "$" not in error.message:
+        if step.expects_usage_error and "$" not in rejected_name(error):
             return  # No variable can avoid the error, so the command has no effect.
         raise
     if command.needs is None or command.unless in given:

@@ -100,6 +100,18 @@ def test_a_scenario_is_rejected_before_it_starts_if_the_lab_cannot_run_a_step(li
         create_lab_runner(create_lab_run(scenario), scenario, ScenarioReporter())
 
 
+@pytest.mark.parametrize("line", ["get k --$name", "$name k", "node $name"])
+def test_an_expected_usage_error_is_rejected_only_if_a_variable_could_avoid_it(line: str) -> None:
+    def create(name: str) -> None:
+        step = Step(run=f"kvctl {line.replace('$name', name)}", exit=2)
+        scenario = replace(load_bundled_scenario("quorums"), steps=[step])
+        create_lab_runner(create_lab_run(scenario), scenario, ScenarioReporter())
+
+    create("nonsense")
+    with pytest.raises(InvalidRequestError, match=r"\$name"):
+        create("$name")
+
+
 def test_multi_letter_data_center_name_is_rejected() -> None:
     cluster = ScenarioCluster(dc={"eu": 1, "us": 1})
     with pytest.raises(ConfigError, match="single-letter"):
