@@ -23,6 +23,7 @@ from tempfile import TemporaryDirectory
 from zlib import crc32
 
 from kvctl.extensions.simulated_cluster.driver import Driver, Task
+from kvctl.extensions.simulated_cluster.hosts import ExitReason
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequest
 from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.options import Fault, Options
@@ -222,7 +223,7 @@ class Simulation(RecordingHosts):
         super().start(name)
         self.nemesis.on_start(name)
 
-    def on_exit(self, name: str, reason: str) -> None:
+    def on_exit(self, name: str, reason: ExitReason) -> None:
         super().on_exit(name, reason)
         self.nemesis.on_death(name)
 

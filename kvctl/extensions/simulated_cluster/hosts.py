@@ -72,6 +72,10 @@ class CrashMoment(Enum):
     """The commit is durable, and only some messages are sent."""
 
 
+ExitReason = str | CrashMoment | StorageError
+"""The caller's description of an exit, the moment of a crash, or the error that ended the node."""
+
+
 class ClientConnection(Protocol):
     """A node's end of a connection from a client."""
 
@@ -161,7 +165,7 @@ class SimulatedHosts:
     def on_early_writes(self, name: str) -> None:
         """Handle a turn whose replica writes are about to leave before its sync."""
 
-    def on_exit(self, name: str, reason: str) -> None:
+    def on_exit(self, name: str, reason: ExitReason) -> None:
         """Handle the exit of a node's process."""
 
     # ------------------------------------------------------------ clocks
@@ -273,7 +277,7 @@ class SimulatedHosts:
         self.start(name)
         return NewMember(name=name, uuid=self.node(name).identity.storage_uuid, center=dc)
 
-    def kill(self, name: str, reason: str = "killed") -> None:
+    def kill(self, name: str, reason: ExitReason = "killed") -> None:
         """Simulate SIGKILL: discard uncommitted data and close every connection."""
         host = self.hosts[name]
         assert host.node is not None, f"{name} is not running"
@@ -292,7 +296,7 @@ class SimulatedHosts:
         for other in self.running():
             self.notice_link(other, name, False)
 
-    def power_off(self, name: str, reason: str = "lost power") -> None:
+    def power_off(self, name: str, reason: ExitReason = "lost power") -> None:
         """Cut a host's power. A commit that it was syncing is lost."""
         host = self.hosts[name]
         host.boots += 1
@@ -300,7 +304,7 @@ class SimulatedHosts:
             host.storage.lose_begun_commit()
             self.kill(name, reason)
 
-    def _exit_on_disk_error(self, host: Host, reason: str) -> None:
+    def _exit_on_disk_error(self, host: Host, reason: ExitReason) -> None:
         host.storage.lose_begun_commit()
         self.kill(host.name, reason)
         host.killed_nonce = None
@@ -402,7 +406,7 @@ class SimulatedHosts:
             node.check_invariants()
         crash_point = host.crash_point if host.storage.has_pending_writes else None
         if crash_point is CrashMoment.BEFORE_COMMIT:
-            self.kill(host.name, f"died {crash_point.value}")
+            self.kill(host.name, crash_point)
             return
         host.storage.fail_next_commit |= crash_point is CrashMoment.COMMIT_FAILS
         if crash_point is not CrashMoment.BEFORE_SEND and not host.storage.fail_next_commit:
@@ -438,18 +442,18 @@ class SimulatedHosts:
         self, host: Host, node: Node, now: Instant, crash_point: CrashMoment | None
     ) -> None:
         if crash_point is CrashMoment.POWER_FAILS:
-            self.power_off(host.name, f"died {crash_point.value}")
+            self.power_off(host.name, crash_point)
             return
         if crash_point is CrashMoment.SYNC_FAILS:
-            self._exit_on_disk_error(host, f"died {crash_point.value}")
+            self._exit_on_disk_error(host, crash_point)
             return
         try:
             self._complete(host, node, now, crash_point)
         except StorageError as error:
-            self._exit_on_disk_error(host, f"ended: {error.message}")
+            self._exit_on_disk_error(host, error)
             return
         if crash_point is not None:
-            self.kill(host.name, f"died {crash_point.value}")
+            self.kill(host.name, crash_point)
         else:
             self._schedule_wakeup(host, node, now)
 

@@ -25,7 +25,7 @@ from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.event_parsing import read_event
 from kvctl.engine.operator_events import OPERATOR, NodeCrashed, OperatorAction
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
-from kvctl.extensions.simulated_cluster.hosts import CrashMoment, Host
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment, ExitReason, Host
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.lateness import Lateness, find_lateness
 from kvctl.processes.client_load import ClientLoad, Outcomes
@@ -176,7 +176,7 @@ class GameDay(SimulatedCluster):
         elif event.subject in self.node(name).parts.membership.detector.members:
             self._observe_reporter(self.logged[-1])
 
-    def on_exit(self, name: str, reason: str) -> None:
+    def on_exit(self, name: str, reason: ExitReason) -> None:
         super().on_exit(name, reason)
         self._turn_ms.pop(name, None)
 

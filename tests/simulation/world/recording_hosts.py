@@ -9,12 +9,14 @@ import random
 from typing import Any, NamedTuple
 
 from kvctl.extensions.lab.steps.in_flight import quote_arg
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment, ExitReason
 from kvctl.extensions.simulated_cluster.memory_storage import DiskImage
 from kvctl.extensions.simulated_cluster.network import Link
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel
+from kvctl_node.errors import StorageError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind
 from tests.simulation.world.checked_hosts import CheckedHosts
 from tests.simulation.world.keys import Kind, kind_of
@@ -176,10 +178,10 @@ class RecordingHosts(CheckedHosts):
         self.record_step(f"resume {name}")
         super().resume(name)
 
-    def on_exit(self, name: str, reason: str) -> None:
+    def on_exit(self, name: str, reason: ExitReason) -> None:
         """Record a crash. A mid-turn crash is backdated to precede the step that began the turn."""
-        crash_flag = next(
-            (flag for fragment, flag in _CRASH_FLAGS.items() if fragment in reason), ""
+        crash_flag = _CRASH_FLAGS.get(
+            StorageError if isinstance(reason, StorageError) else reason, ""
         )
         self.record_step(
             f"crash {name} {crash_flag}".rstrip(), ago_s=JUST_BEFORE_S if crash_flag else 0.0
@@ -187,14 +189,14 @@ class RecordingHosts(CheckedHosts):
         super().on_exit(name, reason)
 
 
-_CRASH_FLAGS = {
-    "before its commit": "--before-store",
-    "ended:": "--before-store",
-    "before sending": "--before-answer",
-    "before its sync": "--before-answer",
-    "amid sending": "--before-answer",
-    "in its sync": "--before-answer",
-    "of a power failure": "--before-answer",
+_CRASH_FLAGS: dict[object, str] = {
+    CrashMoment.BEFORE_COMMIT: "--before-store",
+    StorageError: "--before-store",
+    CrashMoment.BEFORE_SEND: "--before-answer",
+    CrashMoment.BEFORE_SYNC: "--before-answer",
+    CrashMoment.AMID_SENDING: "--before-answer",
+    CrashMoment.SYNC_FAILS: "--before-answer",
+    CrashMoment.POWER_FAILS: "--before-answer",
 }
 """The lab flag for each exit reason. The lab approximates a partial send by sending nothing."""
 

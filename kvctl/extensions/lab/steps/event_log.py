@@ -69,6 +69,8 @@ class JournalEntry(msgspec.Struct, frozen=True):
     """Whether the entry is about a rejection, an error, a lost message or a node's exit."""
     outages: Outages | None = None
     """The outages after the event, if the entry is about a change of state."""
+    waited_s: float | None = None
+    """How far the clock moved, if the entry is about an advance of time."""
 
     @property
     def caption(self) -> str:

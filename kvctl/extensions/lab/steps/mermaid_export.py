@@ -17,7 +17,6 @@ was lost. Source: mermaid.js.org/syntax/sequenceDiagram.html.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from textwrap import wrap
@@ -32,8 +31,8 @@ LINES_MAX = 4
 _NOT_DRAWN = ("expect", "hold", "where")
 """Steps that do not change the cluster."""
 _CLIENT_KINDS = (EntryKind.ASKED, EntryKind.ANSWERED)
-_SUBSECOND_WAIT = re.compile(r"time advanced by \d+ms")
-"""Matches clock advances that are too short to be worth drawing."""
+_WAIT_S_MIN = 1
+"""The shortest advance of the clock that is worth drawing."""
 _SHOWN = (*_CLIENT_KINDS, EntryKind.HAPPENED, EntryKind.ARRIVED, EntryKind.LOST)
 
 
@@ -44,7 +43,7 @@ def draw(run: Run) -> str:
         entry
         for step in drawn
         for entry in step.entries
-        if entry.kind in _SHOWN and not _SUBSECOND_WAIT.fullmatch(entry.text)
+        if entry.kind in _SHOWN and (entry.waited_s is None or entry.waited_s >= _WAIT_S_MIN)
     ]
     clients = dict.fromkeys(entry.other for entry in entries if entry.kind in _CLIENT_KINDS)
     aliases = {name: f"c{index}" for index, name in enumerate(clients)}

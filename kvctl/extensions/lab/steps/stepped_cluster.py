@@ -386,17 +386,19 @@ class SteppedCluster(TracedCluster):
 
     def advance_time(self, seconds: float) -> None:
         """Advance the clock. Messages that await manual delivery stay in flight."""
-        self.note("", f"time advanced by {format_duration(seconds)}")
+        self.note("", f"time advanced by {format_duration(seconds)}", waited_s=seconds)
         self.run_for(seconds)
 
     def advance_to_next_event(self) -> None:
         """Advance the clock to the next journal entry, by at most `WAIT_MAX_S`."""
         began_s, journal_start = self.time_s, len(self.journal)
         has_event = self.run_until(lambda: len(self.journal) > journal_start, WAIT_MAX_S)
-        text = f"time advanced by {format_duration(self.time_s - began_s)}"
+        waited_s = self.time_s - began_s
+        text = f"time advanced by {format_duration(waited_s)}"
         if not has_event:
             text += " with no events"
-        self.journal.insert(journal_start, JournalEntry(EntryKind.HAPPENED, "", text))
+        entry = JournalEntry(EntryKind.HAPPENED, "", text, waited_s=waited_s)
+        self.journal.insert(journal_start, entry)
 
     # ------------------------------------------------------------ hosts and links
 

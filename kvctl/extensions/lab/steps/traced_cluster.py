@@ -28,7 +28,7 @@ from kvctl.extensions.lab.steps.record_text import (
     record_details,
 )
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
-from kvctl.extensions.simulated_cluster.hosts import CrashMoment, Host
+from kvctl.extensions.simulated_cluster.hosts import CrashMoment, ExitReason, Host
 from kvctl.extensions.simulated_cluster.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_object, encode_context, is_deleted
@@ -79,7 +79,6 @@ CRASH_POINTS = {
     CrashMoment.BEFORE_SEND: "after committing but before replying",
 }
 """Descriptions of the points in a write at which the `crash` step can stop a node."""
-_CRASHES = {f"died {step.value}": f"crashed {when}" for step, when in CRASH_POINTS.items()}
 
 
 class TracedCluster(SimulatedCluster):
@@ -173,7 +172,9 @@ class TracedCluster(SimulatedCluster):
         """Return the faults that affect a node's links, with their counts of dropped messages."""
         return tuple(fault.at(name) for fault in self.faults if fault.touches(name))
 
-    def note(self, node: str, text: str, *, is_failure: bool = False) -> None:
+    def note(
+        self, node: str, text: str, *, is_failure: bool = False, waited_s: float | None = None
+    ) -> None:
         """Add an event to the journal. Pass "" as `node` for a cluster-wide event."""
         outages = Outages(
             # A node that is about to join has not been started yet, so it is not down.
@@ -182,9 +183,15 @@ class TracedCluster(SimulatedCluster):
             tuple(fault.id for fault in self.faults),
             self._cut_links(),
         )
-        self.journal.append(
-            JournalEntry(EntryKind.HAPPENED, node, text, is_failure=is_failure, outages=outages)
+        entry = JournalEntry(
+            EntryKind.HAPPENED,
+            node,
+            text,
+            is_failure=is_failure,
+            outages=outages,
+            waited_s=waited_s,
         )
+        self.journal.append(entry)
 
     def _cut_links(self) -> frozenset[Link]:
         """Return the links that drop every message. Equal results share one set, to save memory."""
@@ -201,9 +208,12 @@ class TracedCluster(SimulatedCluster):
         self._labeler.register_node(host.name)
         host.storage.observers.append(JournalingDiskObserver(self, host.name, host.storage))
 
-    def on_exit(self, name: str, reason: str) -> None:
-        text = _CRASHES.get(reason) or reason.replace("ended:", "exited:", 1)
-        self.note(name, text, is_failure=True)
+    def on_exit(self, name: str, reason: ExitReason) -> None:
+        if isinstance(reason, CrashMoment):
+            reason = f"crashed {CRASH_POINTS[reason]}"
+        elif not isinstance(reason, str):
+            reason = f"exited: {reason.message}"
+        self.note(name, reason, is_failure=True)
         self.state_changes.append(StateChange(self.wall_ms, name, "exited"))
 
     def send(self, via: str, *requests: ClientRequest) -> None:

@@ -18,7 +18,7 @@ from kvctl.extensions.lab.steps.script import ScriptError, parse_script
 from kvctl.extensions.lab.steps.session import FOLLOWERS, Run
 from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl.extensions.lab.steps.state_document import run_document
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import StorageError, StoreError
 
 CRASH = """\
 # n2 stores a write, and nobody hears of it
@@ -372,6 +372,18 @@ def test_run_does_not_depend_on_the_hash_seed() -> None:
         for seed in ("1", "2")
     }
     assert len(outputs) == 1
+
+
+def test_diagram_omits_only_a_wait_of_less_than_a_second() -> None:
+    diagram = draw(parse_script("time 999ms\ntime 1s").run_to_end())
+    assert "999ms" not in diagram
+    assert "time advanced by 1s" in diagram
+
+
+def test_journal_describes_an_exit_on_a_disk_error() -> None:
+    cluster = parse_script("time 1s").run_to_end().cluster
+    cluster.kill("n1", StorageError("the disk failed"))
+    assert "exited: the disk failed" in [entry.text for entry in cluster.journal]
 
 
 def dump_script_run(text: str) -> str:
