@@ -54,16 +54,17 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
 def _invalid_config_error(source: str, error: Exception, text: bytes, *, toml: bool) -> ConfigError:
     with suppress(UnicodeDecodeError):  # In that case, it is the error to describe.
         text = normalize_text(text)
-    reason = simplify_reason(describe_decode_error(error, text))
+    cause = describe_decode_error(error, text)
+    reason = simplify_reason(cause)
     if line := json_error_line(error, text):
         reason = f"line {line}: {reason}"
-    if reason == "missing required field `nodes`":
+    if cause == "Object missing required field `nodes`":
         return ConfigError(
             f"{source} does not define any nodes",
             hint='add a [[nodes]] section for each node, with a name such as name = "n1"',
         )
     hint = unknown_field_hint(error, ClusterConfig)
-    if reason.endswith("in `replicas[...]`"):  # This section accepts any name, as a data center's.
+    if cause.endswith("`$.replicas[...]`"):  # This section accepts any name, as a data center's.
         with suppress(*DECODE_ERRORS):  # The text may have a syntax error further on.
             hint = top_level_hint(_read_document(text, toml=toml)["replicas"], ClusterConfig)
     return ConfigError(f"{source} is not a valid configuration: {reason}", hint=hint)

@@ -74,3 +74,10 @@ def test_setting_out_of_range_is_rejected_by_name(settings: str, named: str) -> 
     with pytest.raises(ConfigError, match=named) as raised:
         parse_config(f"{nodes}\n{settings}".encode(), toml=True, source="shop.toml")
     assert "not a valid configuration" not in raised.value.message, "it was not even decoded"
+
+
+def test_a_top_level_setting_among_the_replicas_is_named_in_the_hint() -> None:
+    text = f'{TWO_DC_NODES}[replicas]\na = 3\nb = 3\nlinearizable = ["lock:"]\n'
+    with pytest.raises(ConfigError) as caught:
+        parse_config(text.encode(), toml=True, source="shop.toml")
+    assert "move `linearizable` to the top level" in caught.value.hint
