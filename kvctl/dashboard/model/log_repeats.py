@@ -6,11 +6,12 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kvctl_node.config.node_layout import RATE_LIMIT_NOTE
+
 GAP_MAX_MS = 30_000
 """The longest pause after which an entry still counts as a repeat."""
 _NUMBER = re.compile(r"\b\d[\d.,]*( \w+?)?s?\b")
 """A number that is not part of a name, and the noun that it counts without its plural ending."""
-_RATE_LIMIT_NOTE = " (similar messages are temporarily suppressed)"
 
 
 class LogEntry(NamedTuple):
@@ -38,7 +39,7 @@ class Repeats(NamedTuple):
 
 def message_pattern(message: str) -> str:
     """Return the part of a message that its repeats have in common."""
-    return _NUMBER.sub(r"#\1", message.removesuffix(_RATE_LIMIT_NOTE))
+    return _NUMBER.sub(r"#\1", message.removesuffix(RATE_LIMIT_NOTE))
 
 
 def collapse_repeats(entries: Iterable[LogEntry]) -> list[Repeats]:

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from kvctl_node.config.node_layout import LOG_FILE
+from kvctl_node.config.node_layout import LOG_FILE, RATE_LIMIT_NOTE
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 LOG_FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -40,7 +40,7 @@ class RepeatFilter(logging.Filter):
             self._interval, self._seen = interval, Counter()
         self._seen[key] += 1
         if self._seen[key] == REPEATS_MAX:
-            record.msg = f"{record.msg} (similar messages are temporarily suppressed)"
+            record.msg = f"{record.msg}{RATE_LIMIT_NOTE}"
         return self._seen[key] <= REPEATS_MAX
 
 
