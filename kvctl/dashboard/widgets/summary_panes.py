@@ -27,7 +27,7 @@ from kvctl.analysis.cluster_view.observation import (
     SiblingVersion,
 )
 from kvctl.analysis.cluster_view.snapshot import Onset
-from kvctl.analysis.keys.write_clock import format_clock
+from kvctl.analysis.keys.write_clock import WriteClock, format_clock
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.convergence import SyncState
 from kvctl.dashboard.model.hint_queues import DELIVERED, QueueStatus, hint_queues
@@ -191,7 +191,9 @@ class ConflictSummary(SummaryPane):
         conflict = self._newest(context)[0]
         versions = (
             Text.assemble(
-                _version_text(context, version, width // 4), " ", summarize_value(version)
+                _version_text(context, version, _fitting_clock(version, width // 4)),
+                " ",
+                summarize_value(version),
             )
             for version in conflict.versions
         )
@@ -235,13 +237,15 @@ def _conflict_lines(
 
     A clock with gaps needs one more line to explain it, and is shown only if `with_gaps` is set.
     """
-    rows = []
+    rows, shows_gaps = [], False
     for conflict in conflicts:
         key, written_ms = _clip(conflict.key, width // 3), last_written_ms(conflict)
         age = format_onset(Onset(written_ms) if written_ms else None, context.now_ms)
         labels = [key, f"({DIVERGED})"] if conflict.is_divergent else [key]
         for label, version in zip(chain(labels, repeat("")), conflict.versions, strict=False):
-            clock = _version_text(context, version, width // 2, with_gaps=with_gaps)
+            shown = _fitting_clock(version, width // 2, with_gaps=with_gaps)
+            shows_gaps |= bool(shown and shown.unseen)
+            clock = _version_text(context, version, shown)
             value = Text(summarize_value(version))
             if version.holders:
                 value.append(f"  on {format_names(version.holders)}", DIM)
@@ -255,20 +259,26 @@ def _conflict_lines(
         ages = [(f"{age:>4}  ", DIM)] if width >= AGES_WIDTH_MIN else []
         name = (fit_to_width(key, key_width), f"bold {WARN}")
         lines.append(Text.assemble(*ages, name, "  ", clock, "  ", value))
-    if any(" except " in clock.plain for _, _, clock, _ in rows):
+    if shows_gaps:
         lines.append(Text(EXCEPT_NOTE, DIM))
     return lines
 
 
-def _version_text(
-    context: RenderContext, version: SiblingVersion, width: int, *, with_gaps: bool = False
-) -> Text:
-    """Return the sibling's vector clock if it is known and fits in `width`, or else its dot."""
-    node, counter = version.dot
+def _fitting_clock(
+    version: SiblingVersion, width: int, *, with_gaps: bool = False
+) -> WriteClock | None:
+    """Return the sibling's vector clock if it is known and fits in `width`."""
     clock = version.clock
-    text = format_clock(clock) if clock and (with_gaps or not clock.unseen) else ""
-    if not 0 < len(text) <= width:
-        text = f"{node}:{counter}"
+    fits = clock and (with_gaps or not clock.unseen) and len(format_clock(clock)) <= width
+    return clock if fits else None
+
+
+def _version_text(
+    context: RenderContext, version: SiblingVersion, clock: WriteClock | None
+) -> Text:
+    """Return `clock` in the color of the sibling's node, or the sibling's dot if that is None."""
+    node, counter = version.dot
+    text = format_clock(clock) if clock else f"{node}:{counter}"
     return Text(stabilize_width(text), name_color(context, node))
 
 
