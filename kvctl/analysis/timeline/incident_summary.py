@@ -86,7 +86,8 @@ class Summary(NamedTuple):
 
     def facts(self) -> list[tuple[str, str]]:
         """Return the lines below the heading, each as a label and a text that is safe to print."""
-        steps = sorted((*self._later_causes(), *self._detections(), *self._phases()), key=_position)
+        steps = [*self._later_causes(), *self._detections(), *self._phases()]
+        steps.sort(key=lambda step: step.at_ms)  # A phase still follows the causes that began it.
         return _printable([*((label, text) for _, label, text in steps), *self._totals()])
 
     def _totals(self) -> list[tuple[str, str]]:
@@ -178,11 +179,6 @@ class Summary(NamedTuple):
         }
         rows = [(label, _fill_row(texts, width)) for label, texts in groups.items() if texts]
         return _printable([*rows, *self._totals()])
-
-
-def _position(step: _Step) -> tuple[int, bool]:
-    """Order by time. A phase follows the causes that began it."""
-    return step.at_ms, step.label != "then"
 
 
 def _printable(facts: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:

@@ -320,13 +320,13 @@ class StaleDiskCheck:
         watermark alone. An inherited watermark (see `GcMarks.from_metadata`) can make a write that
         no other replica has look obsolete, so such a record is saved as a possible last copy.
         """
-        entries: dict[str, list[StoredEntry]] = {}
+        entries: dict[bool, list[StoredEntry]] = {}
         for partition, key, record, stored in dropped:
             is_reaped = may_be_reaped(stored.context, self._disk_age, reaped_ms[key])
+            entries.setdefault(is_reaped, []).append(StoredEntry(partition, key, record))
+        for is_reaped, batch in entries.items():
             reason = _REAPED if is_reaped else _PRUNED
-            entries.setdefault(reason, []).append(StoredEntry(partition, key, record))
-        for reason, batch in entries.items():
-            self._storage.preserve(batch, reason, may_be_last_copy=reason == _PRUNED)
+            self._storage.preserve(batch, reason, may_be_last_copy=not is_reaped)
 
     def _finish(self) -> None:
         """End the check. The node then responds to probes, so its peers see that it is back."""
