@@ -19,6 +19,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import combinations
+from typing import NamedTuple
 
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.cluster.monitoring.admin_client import AdminClient
@@ -48,16 +49,26 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
-_LEFT = "left the cluster without being stopped"
-_CHANGING, _REBUILDING = "a membership change is in progress", "is rebuilding"
-_HELD = "hint delivery is paused by `hints hold`"
-_SEES = "sees {} as {}"
+_MORE_TIME = Remedy(
+    "increase --timeout, or check {} and {} for the cause", ("status",), ("faults",)
+)
 _REQUEST_TIMEOUT_S = 0.5
 _POLL_INTERVAL_S = 0.05
 
+
+class Unmet(NamedTuple):
+    """Why a condition does not hold."""
+
+    reason: str
+    hint: Hint = _MORE_TIME
+    """The advice after a timeout. It suggests more time only if waiting longer could help."""
+    awaits_streaming: bool = False
+    """Whether a rebuild or a join is the cause."""
+
+
 LivenessView = dict[str, MemberBelief]
-Condition = Callable[[AdminClient], str]
-"""A function that returns the reason a condition is unmet, or "" if it holds."""
+Condition = Callable[[AdminClient], Unmet | None]
+"""A function that returns why a condition is unmet, or None if it holds."""
 
 
 def wait_for(
@@ -86,15 +97,15 @@ def wait_for(
                 if not awaits_probes:
                     if not (missing := condition(nodes)):
                         return time.monotonic() - started_s
-                    streaming = _active_streaming(nodes, config, missing)
+                    streaming = _active_streaming(nodes, config) if missing.awaits_streaming else []
                     show_slowest(streaming, show_progress)
                     if age_s >= timeout_s:  # Not the current time, which may follow a Ctrl-Z.
                         is_recovery = text.strip() in ("converged", "hints=0")
                         raise WaitTimeoutError(
                             f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: "
-                            f"{summarize_list([missing, *map(str, streaming)], '; ')}"
+                            f"{summarize_list([missing.reason, *map(str, streaming)], '; ')}"
                             f"{timeout_clause(directory) if is_recovery else ''}",
-                            hint=timeout_hint(text, missing),
+                            hint=missing.hint,
                         )
                 time.sleep(poll_interval_s(_POLL_INTERVAL_S, len(config.nodes)))
                 newest = directory.load()
@@ -103,31 +114,10 @@ def wait_for(
                     break
 
 
-def _active_streaming(
-    nodes: AdminClient, config: ClusterConfig, missing: str
-) -> list[RepairProgress]:
-    """Return the running rebuilds and joins, if they are why a condition is unmet."""
-    if missing != _CHANGING and _REBUILDING not in missing:
-        return []
+def _active_streaming(nodes: AdminClient, config: ClusterConfig) -> list[RepairProgress]:
+    """Return the running rebuilds and joins."""
     snapshots = nodes.connections.query_status(nodes.names, timeout_s=_REQUEST_TIMEOUT_S)
     return [repair for repair in node_progress(snapshots, config.partitions) if repair.is_active]
-
-
-def timeout_hint(text: str, missing: str) -> Hint:
-    """Return the hint for a timeout. It suggests more time only if waiting longer could help."""
-    name, liveness = parse_seen(text) or ("", "")
-    if liveness == "suspect" and _SEES.format(name, "down") in missing:
-        return Remedy(
-            "{name} has already gone from suspect to down; wait for `'seen {name}=down'` "
-            "instead, or see {} for the difference",
-            ("gossip", "--explain"),
-            name=name,
-        )
-    if _LEFT in missing:
-        return Remedy("run {} to stop the nodes that have left", ("up",))
-    if _HELD in missing:
-        return REMEDIES[HintState.HELD]
-    return Remedy("increase --timeout, or check {} and {} for the cause", ("status",), ("faults",))
 
 
 def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
@@ -149,7 +139,7 @@ def _has_old_probe(nodes: AdminClient, age_s: float) -> bool:
     )
 
 
-def check_ready(nodes: AdminClient) -> str:
+def check_ready(nodes: AdminClient) -> Unmet | None:
     """Check that every node responds and can reach every other node."""
     snapshots = nodes.connections.query_status(nodes.names, timeout_s=_REQUEST_TIMEOUT_S)
     if missing := describe_unresponsive(nodes, snapshots):
@@ -157,11 +147,11 @@ def check_ready(nodes: AdminClient) -> str:
     for node in nodes.names:
         for peer in nodes.names:
             if node != peer and not can_reach(snapshots[node], peer):
-                return f"{node} cannot reach {peer}"
-    return ""
+                return Unmet(f"{node} cannot reach {peer}")
+    return None
 
 
-def check_no_hints(nodes: AdminClient) -> str:
+def check_no_hints(nodes: AdminClient) -> Unmet | None:
     """Check that no node has pending hints."""
     responses = nodes.broadcast(HINTS)
     if missing := describe_unresponsive(nodes, responses):
@@ -172,29 +162,42 @@ def check_no_hints(nodes: AdminClient) -> str:
         for queue in response.queues
         if queue.count
     )
-    pending = summarize_list(queues, "; ")
+    if not (pending := summarize_list(queues, "; ")):
+        return None
     is_held = any(
         queue.held and queue.count for response in responses.values() for queue in response.queues
     )
-    return f"{pending}; {_HELD}" if is_held else pending
+    if is_held:
+        reason = f"{pending}; hint delivery is paused by `hints hold`"
+        return Unmet(reason, REMEDIES[HintState.HELD])
+    return Unmet(pending)
 
 
-def check_seen(nodes: AdminClient, member: str, liveness: str) -> str:
+def check_seen(nodes: AdminClient, member: str, liveness: str) -> Unmet | None:
     """Check that every other responding node has the given liveness state for `member`.
 
     Raises `InvalidRequestError` if neither the configuration nor any of those nodes knows the name.
     """
     rows = nodes.broadcast(GOSSIP, [name for name in nodes.names if name != member])
     if not rows:
-        return "no other nodes are responding"
+        return Unmet("no other nodes are responding")
     if not any(member in row for row in rows.values()):
         check_names(nodes.names, [member])
     others = {name: _liveness_state(row, member) for name, row in rows.items()}
     wrong = {name: state for name, state in others.items() if state != liveness}
-    return summarize_list(f"{name} {_SEES.format(member, state)}" for name, state in wrong.items())
+    reason = summarize_list(f"{name} sees {member} as {state}" for name, state in wrong.items())
+    if liveness == "suspect" and "down" in wrong.values():
+        too_late = Remedy(
+            "{name} has already gone from suspect to down; wait for `'seen {name}=down'` "
+            "instead, or see {} for the difference",
+            ("gossip", "--explain"),
+            name=member,
+        )
+        return Unmet(reason, too_late)
+    return Unmet(reason) if wrong else None
 
 
-def check_noticed(nodes: AdminClient) -> str:
+def check_noticed(nodes: AdminClient) -> Unmet | None:
     """Check that the responding nodes have detected all of their unreachable peers.
 
     Once they have, no request waits for such a peer.
@@ -202,14 +205,14 @@ def check_noticed(nodes: AdminClient) -> str:
     faults = nodes.broadcast(FAULTS)
     snapshots = nodes.connections.query_status(tuple(faults), timeout_s=_REQUEST_TIMEOUT_S)
     if not snapshots:
-        return "no nodes are responding"
+        return Unmet("no nodes are responding")
     visible = [fault for response in faults.values() for fault in response.faults]
     hidden = [fault for response in faults.values() for fault in response.hidden]
     if link := _undetected_link(nodes.names, snapshots, visible):
-        return f"{link[0]} has not detected that {link[1]} is unreachable"
+        return Unmet(f"{link[0]} has not detected that {link[1]} is unreachable")
     if _undetected_link(nodes.names, snapshots, hidden):
-        return "a node has not detected a hidden fault"
-    return ""
+        return Unmet("a node has not detected a hidden fault")
+    return None
 
 
 def _undetected_link(
@@ -225,7 +228,7 @@ def _undetected_link(
     return None
 
 
-def check_converged(nodes: AdminClient) -> str:
+def check_converged(nodes: AdminClient) -> Unmet | None:
     """Check membership, hints, liveness views and Merkle roots, from cheapest to most costly."""
     return (
         check_membership_stable(nodes.broadcast(CHANGES), nodes)
@@ -235,19 +238,23 @@ def check_converged(nodes: AdminClient) -> str:
     )
 
 
-def check_membership_stable(responses: Mapping[str, ChangesAnswer], nodes: AdminClient) -> str:
+def check_membership_stable(
+    responses: Mapping[str, ChangesAnswer], nodes: AdminClient
+) -> Unmet | None:
     """Check that no membership change is in progress and no node holds data it does not own."""
     if missing := describe_unresponsive(nodes, responses):
         return missing
     if any(response.pending for response in responses.values()):
-        return _CHANGING
+        return Unmet("a membership change is in progress", awaits_streaming=True)
     if gone := [name for name, response in responses.items() if response.removed]:
-        return f"{summarize_list(gone)} {_LEFT}"
-    unclean = [name for name, response in responses.items() if not response.clean]
-    return f"{summarize_list(unclean)} may still hold data for other nodes" if unclean else ""
+        hint = Remedy("run {} to stop the nodes that have left", ("up",))
+        return Unmet(f"{summarize_list(gone)} left the cluster without being stopped", hint)
+    if unclean := [name for name, response in responses.items() if not response.clean]:
+        return Unmet(f"{summarize_list(unclean)} may still hold data for other nodes")
+    return None
 
 
-def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> str:
+def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> Unmet | None:
     """Check that all nodes respond and agree on the liveness of every member."""
     if missing := describe_unresponsive(nodes, rows):
         return missing
@@ -256,23 +263,23 @@ def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> s
         node, *others = nodes.names
         for other in others:
             if views[node] != views[other]:
-                return (
+                return Unmet(
                     f"{node} sees {member} as {views[node]} but {other} sees it as {views[other]}"
                 )
-    return ""
+    return None
 
 
-def check_rebuilt(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> str:
+def check_rebuilt(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> Unmet | None:
     """Check that all nodes respond, and that none is rebuilding."""
     if missing := describe_unresponsive(nodes, responses):
         return missing
     for name, response in responses.items():
         if response.rebuilding:
-            return f"{name} {_REBUILDING}: {response.rebuilding}"
-    return ""
+            return Unmet(f"{name} is rebuilding: {response.rebuilding}", awaits_streaming=True)
+    return None
 
 
-def check_roots_equal(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> str:
+def check_roots_equal(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> Unmet | None:
     """Check that no node is rebuilding, and that each pair of nodes has equal Merkle roots."""
     if missing := check_rebuilt(responses, nodes):
         return missing
@@ -280,20 +287,20 @@ def check_roots_equal(responses: Mapping[str, RootsAnswer], nodes: AdminClient) 
         roots = (responses[node].roots.get(peer), responses[peer].roots.get(node))
         for name, root in zip((node, peer), roots, strict=True):
             if root is None:
-                return f"{name} is still building its Merkle tree"
+                return Unmet(f"{name} is still building its Merkle tree")
         if roots[0] != roots[1]:
-            return f"{node} and {peer} are out of sync"
-    return ""
+            return Unmet(f"{node} and {peer} are out of sync")
+    return None
 
 
 def _liveness_state(view: LivenessView, member: str) -> str:
     return view[member].state if member in view else "unknown"
 
 
-def describe_unresponsive(nodes: AdminClient, responses: Iterable[str]) -> str:
-    """Name the nodes that are missing from `responses`, or return "" if there are none."""
+def describe_unresponsive(nodes: AdminClient, responses: Iterable[str]) -> Unmet | None:
+    """Name the nodes that are missing from `responses`, or return None if there are none."""
     unresponsive = nodes.unresponsive(responses)
     if not unresponsive:
-        return ""
+        return None
     verb = "is" if len(unresponsive) == 1 else "are"
-    return f"{summarize_list(unresponsive)} {verb} not responding"
+    return Unmet(f"{summarize_list(unresponsive)} {verb} not responding")

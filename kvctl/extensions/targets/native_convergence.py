@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from kvctl.client.topology import ClusterMap
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.wait import (
+    Unmet,
     check_membership_stable,
     check_rebuilt,
     check_roots_equal,
@@ -41,7 +42,7 @@ class KeysConverged:
         self._undrained: set[tuple[str, str]] | None = None
         """The holder and target of each hint queue that has not been seen empty."""
 
-    def __call__(self, nodes: AdminClient) -> str:
+    def __call__(self, nodes: AdminClient) -> Unmet | None:
         return (
             check_membership_stable(nodes.broadcast(CHANGES), nodes)
             or check_views_agree(nodes.broadcast(GOSSIP), nodes)
@@ -49,7 +50,7 @@ class KeysConverged:
             or self._check_replicas(nodes)
         )
 
-    def _check_hints(self, nodes: AdminClient) -> str:
+    def _check_hints(self, nodes: AdminClient) -> Unmet | None:
         responses = nodes.broadcast(HINTS)
         if missing := describe_unresponsive(nodes, responses):
             return missing
@@ -61,23 +62,23 @@ class KeysConverged:
         }
         self._undrained = pending if self._undrained is None else self._undrained & pending
         queues = (f"{holder} has hints for {target}" for holder, target in sorted(self._undrained))
-        return summarize_list(queues, "; ")
+        return Unmet(summarize_list(queues, "; ")) if self._undrained else None
 
-    def _check_replicas(self, nodes: AdminClient) -> str:
+    def _check_replicas(self, nodes: AdminClient) -> Unmet | None:
         roots = nodes.broadcast(MERKLE_ROOTS)
         if missing := check_rebuilt(roots, nodes):
             return missing
         if not check_roots_equal(roots, nodes):
-            return ""  # All keys match, so there is no need to compare any.
+            return None  # All keys match, so there is no need to compare any.
         try:
             topology = self._describe()
             while self._unmatched:
                 if difference := _compare_replicas(nodes, topology, self._unmatched[-1]):
-                    return difference
+                    return Unmet(difference)
                 self._unmatched.pop()
         except StoreError as error:  # For example, a corrupt record still awaits its repair.
-            return error.message
-        return ""
+            return Unmet(error.message)
+        return None
 
 
 def _compare_replicas(nodes: AdminClient, topology: ClusterMap, key: bytes) -> str:

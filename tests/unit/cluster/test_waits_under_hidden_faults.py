@@ -32,9 +32,12 @@ def nodes_with_a_cut(*, hidden: bool, reachable: bool = True) -> Mock:
 
 
 def test_wait_noticed_waits_for_a_hidden_cut_without_naming_its_nodes() -> None:
-    assert "n1 has not detected that n2" in check_noticed(nodes_with_a_cut(hidden=False))
-    assert check_noticed(nodes_with_a_cut(hidden=True)) == "a node has not detected a hidden fault"
-    assert check_noticed(nodes_with_a_cut(hidden=True, reachable=False)) == ""
+    assert "n1 has not detected that n2" in check_noticed(nodes_with_a_cut(hidden=False)).reason
+    assert (
+        check_noticed(nodes_with_a_cut(hidden=True)).reason
+        == "a node has not detected a hidden fault"
+    )
+    assert check_noticed(nodes_with_a_cut(hidden=True, reachable=False)) is None
 
 
 @pytest.mark.parametrize(

@@ -169,7 +169,7 @@ class LabEngine(Engine):
         find_missing = parse_condition(condition, self.config.names)
         while missing := find_missing(driver.admin):
             if driver.cluster.time_s - began_s > max(timeout_s, WAIT_S_MIN):
-                raise WaitTimeoutError(f"timed out waiting for {condition}: {missing}")
+                raise WaitTimeoutError(f"timed out waiting for {condition}: {missing.reason}")
             driver.settle()
         return driver.cluster.time_s - began_s
 

@@ -12,7 +12,7 @@ import pytest
 from kvctl.cluster import repair_sessions
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
-from kvctl.cluster.monitoring.wait import parse_condition, timeout_hint
+from kvctl.cluster.monitoring.wait import Unmet, parse_condition
 from kvctl.cluster.repair_sessions import compare, cross_dc_pairs, repair, repair_dc
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError
@@ -64,8 +64,13 @@ def topologies(**changed: Any) -> Script:
     return {name: {**same, **(changed if name == "n2" else {})} for name in NAMES}
 
 
-def unmet_reason(text: str, **answers: Any) -> str:
+def check(text: str, **answers: Any) -> Unmet | None:
     return parse_condition(text, NAMES)(ScriptedNodes(**answers))  # type: ignore[arg-type]
+
+
+def unmet_reason(text: str, **answers: Any) -> str:
+    unmet = check(text, **answers)
+    return unmet.reason if unmet else ""
 
 
 def hints(**counts: int) -> Script:
@@ -182,18 +187,19 @@ def test_seen_left_accepts_a_node_that_is_no_longer_a_member() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "missing", "expected"),
+    ("text", "state", "expected"),
     [
-        ("seen n2=suspect", "n1 sees n2 as down", "n2 has already gone from suspect to down"),
-        ("seen n2=suspect", "n1 sees n2 as up", "increase --timeout"),
-        ("seen n2=up", "n1 sees n2 as down", "increase --timeout"),
-        ("converged", "n2 left the cluster without being stopped", "run `kvctl up`"),
+        ("seen n2=suspect", "down", "n2 has already gone from suspect to down"),
+        ("seen n2=suspect", "up", "increase --timeout"),
+        ("seen n2=up", "down", "increase --timeout"),
+        ("converged", "up", "run `kvctl up`"),
     ],
 )
 def test_timeout_hint_suggests_more_time_only_if_waiting_can_help(
-    text: str, missing: str, expected: str
+    text: str, state: str, expected: str
 ) -> None:
-    assert str(timeout_hint(text, missing)).startswith(expected)
+    unmet = check(text, gossip=views(n1={"n2": state}), changes=topologies(removed=True))
+    assert str(unmet.hint).startswith(expected)
 
 
 @pytest.mark.parametrize(
@@ -356,6 +362,6 @@ def test_dc_repair_runs_across_data_centers_first_and_then_locally() -> None:
 def test_timeout_names_a_hold_on_pending_hints(condition: str, is_held: bool) -> None:
     queues = hints(n1=3, n3=1)
     queues["n3"]["queues"][0]["held"] = is_held
-    reason = unmet_reason(condition, changes=topologies(), hints=queues)
+    reason, hint, _ = check(condition, changes=topologies(), hints=queues)
     assert ("hints hold" in reason) == is_held
-    assert ("hints release" in str(timeout_hint(condition, reason))) == is_held
+    assert ("hints release" in str(hint)) == is_held

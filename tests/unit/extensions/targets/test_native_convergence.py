@@ -16,7 +16,7 @@ def test_only_earlier_hints_and_the_given_keys_prolong_the_wait(tmp_path) -> Non
     store.nodes.run_for(3)
     idle = KeysConverged(["idle", "never written"], client.describe)
     both = KeysConverged(["busy", "idle"], client.describe)
-    assert idle(nodes) == both(nodes) == ""
+    assert idle(nodes) is both(nodes) is None
 
     nodes.query(dict.fromkeys(nodes.names, HoldHints(True)), HINTS_HOLD)
     store.nodes.isolate(["n3"])
@@ -26,6 +26,6 @@ def test_only_earlier_hints_and_the_given_keys_prolong_the_wait(tmp_path) -> Non
     store.nodes.run_for(6)
 
     assert check_converged(nodes)
-    assert idle(nodes) == ""
-    assert "busy" in both(nodes)
-    assert "hints" in KeysConverged(["idle"], client.describe)(nodes)
+    assert idle(nodes) is None
+    assert "busy" in both(nodes).reason
+    assert "hints" in KeysConverged(["idle"], client.describe)(nodes).reason
