@@ -60,7 +60,7 @@ _CCM = (
     Equivalent(
         ["switch", "use"],
         "select a cluster with `-c NAME`, or set KVCTL_CLUSTER",
-        "Not needed if you have only one cluster.",
+        "With only one cluster, only the commands that erase it may need this.",
     ),
     Equivalent(["updateconf"], "`config set`", "Changes a setting of an existing cluster."),
     Equivalent(["clear"], "`reset --purge`", "Erases all data, and leaves the nodes running."),

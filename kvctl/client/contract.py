@@ -134,8 +134,7 @@ class KeyValueClient(GuardedClient, ABC):
         Raises:
             `IndeterminateError`: The outcome is unknown. Repeating the increment could count it
                 twice.
-            `UnavailableError`: Too few replicas were reachable, or some nodes do not support
-                counters and sets.
+            `UnavailableError`: Too few replicas were reachable.
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `WrongTypeError`: The key holds a set or a plain value, or on a linearizable key, a
                 value that is not an integer.
@@ -160,8 +159,7 @@ class KeyValueClient(GuardedClient, ABC):
 
         Raises:
             `IndeterminateError`: The write was not confirmed, and its outcome is unknown.
-            `UnavailableError`: Too few replicas were reachable, or some nodes do not support
-                counters and sets.
+            `UnavailableError`: Too few replicas were reachable.
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `WrongTypeError`: The key holds a counter or a plain value, or is linearizable.
             `TooLargeError`: The set would exceed 4,096 elements, or the size limit of a value.

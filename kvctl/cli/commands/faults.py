@@ -217,7 +217,8 @@ def link(
 
     A link to or from `client` affects kvctl's clients and CQL connections. If its other end is
     every node, it also affects connections to the gateways. It accepts --delay, --jitter, --drop,
-    --reset and --first. Management commands such as `status` and `heal` are never affected.
+    --reset and --first. It never affects management commands such as `heal` or a plain `status`,
+    but it does affect the probes of `status --check`.
 
     Examples:
       kvctl link 'n1>n2' --drop                        drop messages from n1 to n2

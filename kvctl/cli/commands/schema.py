@@ -186,7 +186,8 @@ def schema(
     """Print the JSON Schema of a command's -o json output.
 
     The schema is always printed as JSON, regardless of -o. For a command that prints JSON Lines,
-    the schema describes a single line. Later releases may add fields, but never rename them.
+    the schema describes a single line. Later releases may add fields. The changelog lists any
+    that a release renames or removes.
 
     Examples:
       kvctl schema                         list the schema names

@@ -73,8 +73,8 @@ class QuorumConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     w: int = 2
     """Write quorum: the number of replica acknowledgments that a write waits for."""
     mode: str = "sloppy"
-    """`sloppy`: fallback nodes count toward R and W in place of unreachable replicas. `strict`:
-    only primary replicas count."""
+    """`sloppy`: fallback nodes count toward R and W if too few primary replicas are available.
+    `strict`: only primary replicas count."""
 
     def validate(self) -> None:
         """Raise `ConfigError` unless R and W are between 1 and N and the mode is valid."""

@@ -168,7 +168,8 @@ def _key_operations(config: ClusterConfig) -> Json:
             "responses": {
                 "200": found | _headers(CONTEXT_HEADER, "ETag", TYPE_HEADER, STALE_HEADER),
                 "304": unchanged | _headers(CONTEXT_HEADER, "ETag"),
-                "404": _json("The key has no value.", ErrorDocument) | _headers(CONTEXT_HEADER),
+                "404": _json("The key has no value.", ErrorDocument)
+                | _headers(CONTEXT_HEADER, STALE_HEADER),
                 "409": _json("The key has conflicting siblings.", ConflictDocument)
                 | _headers(CONTEXT_HEADER, STALE_HEADER),
                 **failed,
