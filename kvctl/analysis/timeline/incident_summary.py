@@ -23,7 +23,6 @@ from kvctl.analysis.diagrams.space_time import TimelineEntry, format_local_time
 from kvctl.analysis.timeline.cause_text import (
     describe_cause,
     describe_state,
-    format_delay,
     name_phase,
     name_symptom,
 )
@@ -103,7 +102,7 @@ class Summary(NamedTuple):
 
     def _later_causes(self) -> Iterator[_Step]:
         for at_ms, text in self._story()[1:]:
-            delay = format_delay(at_ms - self.incident.span.began_ms)
+            delay = format_latency(at_ms - self.incident.span.began_ms)
             yield _Step(at_ms, "then", f"after {delay}: {text}")
 
     def _detections(self) -> list[_Step]:

@@ -75,7 +75,7 @@ def test_each_cause_gets_the_first_wave_of_new_suspicions() -> None:
         history.add(f"n{observer}", int(second), "member_suspected", member=f"n{member}")
     assert blocks(history)[0][1:4] == [
         "detected after 3.0s: n1 and n2,n3 suspect each other",
-        "then after 8s: killed n3",
+        "then after 8.0s: killed n3",
         "detected after 8.0s: n2 suspects n3",
     ]
 
@@ -190,7 +190,7 @@ def test_a_short_pane_leads_with_the_worst_phase_and_counts_the_others() -> None
     history.add("n1", 20, "member_alive", member="n3")
     [summary] = summaries(history, bench(range(30), {12: {"unknown": 7}}), 99)
     then, detected, *rest = summary.lines(60, height=len(summary.lines(60)) - 1)[1:]
-    assert then == "  then       after 9s: killed n3, started after 9s"
+    assert then == "  then       after 9.0s: killed n3, started after 9s"
     assert detected == "  detected   after 1ms: n1,n3 suspect n2; 1 more"
     phase, _, totals = " ".join(" ".join(rest).split()).partition(" cost ")
     assert "(n2 is down, n3 is down): 7 of 907 requests failed" in phase
@@ -204,7 +204,7 @@ def test_a_short_pane_keeps_the_end_of_each_cause() -> None:
     history.act(START, 2, "n2")
     history.act(KILL, 3, "n3")
     [summary] = summaries(history, [], 99)
-    assert summary.lines()[1] == "  then       after 1s: killed n2, started after 1s"
+    assert summary.lines()[1] == "  then       after 1.0s: killed n2, started after 1s"
     assert summary.lines(height=5)[1] == "  then       killed n2, started; killed n3"
 
 

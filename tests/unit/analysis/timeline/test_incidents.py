@@ -196,7 +196,10 @@ def test_a_stop_before_a_wipe_is_a_cause_of_its_own() -> None:
     history.act(STOP, 1, "n2")
     history.act(OperatorAction.WIPE, 3, "n2")
     history.act(START, 9, "n2")
-    assert blocks(history)[0][:2] == ["8s stopped n2, started after 8s", "then after 2s: wiped n2"]
+    assert blocks(history)[0][:2] == [
+        "8s stopped n2, started after 8s",
+        "then after 2.0s: wiped n2",
+    ]
 
 
 def test_errors_without_a_cause_or_a_client_are_an_incident() -> None:

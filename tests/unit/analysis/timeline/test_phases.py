@@ -39,7 +39,7 @@ def test_overlapping_causes_have_a_cost_for_each_phase() -> None:
         "22s killed n2, started after 18s",
         "detected after 1ms: n1,n3 suspect n2",
         "phase TIME for 9s (n2 is down): none of 900 requests failed; n2 was marked down for 5s",
-        "then after 9s: killed n3, started after 9s",
+        "then after 9.0s: killed n3, started after 9s",
         "phase TIME for 9s (n2 is down, n3 is down): no request succeeded for 9s; "
         "900 of 900 requests failed; n2 was marked down for 9s",
         "phase TIME for 4s (recovery): none of 400 requests failed; n2 was marked down for 1s",
