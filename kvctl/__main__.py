@@ -41,12 +41,12 @@ def reserve_closed_streams() -> None:
 
 
 def reraise_interrupt(unraisable: sys.UnraisableHookArgs) -> None:
-    """Re-raise a Ctrl-C that arrived in a finalizer, where Python would only print it.
+    """Re-raise a Ctrl-C or SIGTERM that arrived in a finalizer, where Python would only print it.
 
     Every import ends with a finalizer. The interrupt is raised from a timer, because an exception
     raised in this hook would be discarded too.
     """
-    if unraisable.exc_type is KeyboardInterrupt:
+    if isinstance(unraisable.exc_value, KeyboardInterrupt):
         signal.signal(signal.SIGALRM, signal.default_int_handler)
         signal.setitimer(signal.ITIMER_REAL, _RERAISE_DELAY_S)
     else:

@@ -99,6 +99,34 @@ def test_an_interrupted_command_dies_of_sigint(run: str, tmp_path: Path) -> None
     assert process.stdout == b"cleaned up\n"
 
 
+SIGTERM_IN_FINALIZER = """
+import signal, time
+from kvctl import __main__
+from kvctl.cli import app
+from kvctl.cluster.processes.foreground import interrupt_on_termination
+from kvctl.errors import Terminated
+class Garbage:
+    def __del__(self):
+        signal.raise_signal(signal.SIGTERM)
+def run():
+    try:
+        with interrupt_on_termination():
+            Garbage()
+            time.sleep(10)
+    except Terminated as stop:
+        return stop.number
+    return 0
+app.main = run
+__main__.main()
+"""
+
+
+def test_a_sigterm_that_arrives_in_a_finalizer_stops_the_command() -> None:
+    command = [sys.executable, "-c", SIGTERM_IN_FINALIZER]
+    process = subprocess.run(command, capture_output=True, check=False)
+    assert (process.returncode, process.stderr) == (signal.SIGTERM, b"")
+
+
 INTERNAL_ERROR = "error: internal error: RuntimeError: Boom\n"
 DEBUG_HINT = "hint: run the command again with --debug to see the traceback\n"
 
