@@ -50,7 +50,10 @@ def _replace_referral(engine: Engine, hint: Hint) -> Hint:
     if isinstance(hint, JoinedHints):
         first, *others = hint.hints
         return JoinedHints(_replace_referral(engine, first), *others, separator=hint.separator)
-    return (hint in (UNREACHABLE_HINT, NO_RESPONSE_HINT) and _findings(engine)) or hint
+    # A hint from another process, such as a node or a benchmark worker, arrives as text.
+    if str(hint) in (UNREACHABLE_HINT, str(NO_RESPONSE_HINT)):
+        return _findings(engine) or hint
+    return hint
 
 
 def _findings(engine: Engine) -> Hint:

@@ -17,7 +17,7 @@ from kvctl.analysis.diagrams.range_strip import (
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
-from kvctl.text.command_hints import command_arguments, command_line
+from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
@@ -310,10 +310,9 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
     yield "The store keeps all siblings and never picks a winner."
     yield "A version is identified by its coordinator and a counter, such as n1:3."
     for key, versions in dots.items():
-        yield (
-            f"Key {key} has concurrent versions {join_with_and(versions)}; "
-            f"run `{command_line(command_arguments('why', [key]))}` to see their history."
-        )
+        conflict = f"Key {key} has concurrent versions {join_with_and(versions)}"
+        why = Remedy("run {} to see their history", command_arguments("why", [key]), lead=conflict)
+        yield f"{why}."
     if others:
         keys = pluralize(others, "other key")
         yield f"{keys} listed above also acquired siblings in one of these ways."

@@ -15,6 +15,7 @@ from kvctl.cli.diagnosis import name_the_cause
 from kvctl.cluster.hint_states import HintDiagnoser
 from kvctl.cluster.monitoring.cluster_check import assess_cluster
 from kvctl.demos.command_executor import run_on_engine
+from kvctl.errors import NO_RESPONSE_HINT
 from kvctl.extensions.gateways.http.health import check_health
 from kvctl.extensions.lab.engine.cluster import LabEngine
 from kvctl.extensions.lab.steps.admin_client import LabConnections
@@ -24,7 +25,8 @@ from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.assessment import assess
 from kvctl.health.evidence import Evidence
-from kvctl_node.errors import UNREACHABLE_HINT, UnavailableError
+from kvctl.text.command_hints import JoinedHints
+from kvctl_node.errors import UNREACHABLE_HINT, Hint, UnavailableError
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientStatus, StatusDone
 from kvctl_node.protocol.status import PeerSnapshot
@@ -184,6 +186,16 @@ def test_health_waits_for_a_silent_node_only_while_its_peers_reach_it(
     ],
 )
 def test_an_error_names_the_symptoms(cause: Cause, hint: str) -> None:
-    error = UnavailableError("read quorum not met", hint=f"{UNREACHABLE_HINT}, or use -r 1")
+    advice = JoinedHints(UNREACHABLE_HINT, "use -r 1", separator=", or ")
+    error = UnavailableError("read quorum not met", hint=advice)
     name_the_cause(noticed(cause)[0], error)
     assert error.hint.startswith(hint) and error.hint.endswith(", or use -r 1")
+
+
+@pytest.mark.parametrize(
+    "referral", [NO_RESPONSE_HINT, str(NO_RESPONSE_HINT)], ids=["words", "text"]
+)
+def test_an_error_without_a_response_names_the_symptoms(referral: Hint) -> None:
+    error = UnavailableError("no response", hint=referral)
+    name_the_cause(noticed(kill("n1", "n2"))[0], error)
+    assert "`kvctl start n1 n2`" in error.hint
