@@ -137,8 +137,10 @@ def test_clock_fault_offsets_only_the_wall_clock(tmp_path: Path) -> None:
     ],
 )
 def test_invalid_fault_is_rejected(fault: MachineFault, tmp_path: Path) -> None:
+    host, engine = open_host(tmp_path)
     with pytest.raises(InvalidRequestError):
-        open_host(tmp_path)[0].on_command(fault, Instant(0.0, 0))
+        host.on_command(fault, Instant(0.0, 0))
+    engine.close()
 
 
 @pytest.mark.parametrize("opens", [True, False])
