@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import IntEnum
 
-from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import (
     ConditionFailedError,
     ConfigError,
@@ -23,8 +22,6 @@ from kvctl_node.errors import (
     StoreError,
     UnavailableError,
 )
-
-NO_RESPONSE_HINT = Remedy("run {} to check the nodes, or {} to start them", ("status",), ("up",))
 
 
 class ExitCode(IntEnum):

@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
-from kvctl.text.command_hints import JoinedHints, Remedy, Words
+from kvctl.errors import ClusterUnreachableError
+from kvctl.text.command_hints import NO_RESPONSE_HINT, JoinedHints, Remedy, Words
 from kvctl_node.errors import UNREACHABLE_HINT, Hint, StoreError
 
 POLL_TIMEOUT_S = 0.5

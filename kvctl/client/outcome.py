@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
-from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
-from kvctl.text.command_hints import JoinedHints, Remedy, command_arguments
+from kvctl.errors import ClusterUnreachableError
+from kvctl.text.command_hints import NO_RESPONSE_HINT, JoinedHints, Remedy, command_arguments
 from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,

@@ -94,6 +94,10 @@ class Remedy:
         return self.for_cluster("")
 
 
+NO_RESPONSE_HINT = Remedy("run {} to check the nodes, or {} to start them", ("status",), ("up",))
+"""The hint for a request without a response, which the CLI replaces with its own findings."""
+
+
 def _line_for_cluster(words: Sequence[str], cluster: str | None) -> str:
     name = "" if "--target" in words[1:2] else words[0]
     if cluster is None and _needs_cluster(name):

@@ -13,9 +13,9 @@ from typing import TypeVar
 import msgspec
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
-from kvctl.errors import NO_RESPONSE_HINT, ClusterUnreachableError
+from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
-from kvctl.text.command_hints import Remedy
+from kvctl.text.command_hints import NO_RESPONSE_HINT, Remedy
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ERROR_BY_FAILURE, InvalidRequestError, ProtocolError
 from kvctl_node.protocol.admin_messages import AdminCommand, NoArguments

@@ -15,7 +15,6 @@ from kvctl.cli.diagnosis import name_the_cause
 from kvctl.cluster.hint_states import HintDiagnoser
 from kvctl.cluster.monitoring.cluster_check import assess_cluster
 from kvctl.demos.command_executor import run_on_engine
-from kvctl.errors import NO_RESPONSE_HINT
 from kvctl.extensions.gateways.http.health import check_health
 from kvctl.extensions.lab.engine.cluster import LabEngine
 from kvctl.extensions.lab.steps.admin_client import LabConnections
@@ -25,7 +24,7 @@ from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.assessment import assess
 from kvctl.health.evidence import Evidence
-from kvctl.text.command_hints import JoinedHints
+from kvctl.text.command_hints import NO_RESPONSE_HINT, JoinedHints
 from kvctl_node.errors import UNREACHABLE_HINT, Hint, UnavailableError
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientStatus, StatusDone

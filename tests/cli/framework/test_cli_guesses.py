@@ -126,7 +126,7 @@ def test_a_vague_guess_does_not_lead_to_data_loss(line: str, kvctl: Command) -> 
 def test_an_unknown_option_leads_only_to_a_harmless_command() -> None:
     words = {word for path in PATHS for word in path.split()}
     hints = [hint_for_option("get", f"--{word}", (), [f"--{word}"]) for word in words - {"heal"}]
-    suggested = {name for hint in hints for name in re.findall(r"`([a-z ]+)` \(", hint)}
+    suggested = {name for hint in hints for name in re.findall(r"`([a-z ]+)` \(", str(hint))}
     assert {"watch", "node changes"} <= suggested
     assert suggested.isdisjoint(CHANGING)
 
