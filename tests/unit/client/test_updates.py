@@ -42,6 +42,7 @@ def test_a_rejected_update_is_sent_to_another_node_as_a_first_attempt(cluster) -
         node.reject(FailureKind.UNAVAILABLE)
     for name in cluster.nodes:
         client.describe(via=name)
+    client._loop.refresher.wait_for_topology()  # Without it, the client picks a node at random.
     assert client.increment("k", 5).coordinator == cluster.replicas_for(b"k")[2].name
     assert [(sent.attempt, sent.by) for sent in cluster.received(ClientUpdate)] == [(0, 5)] * 3
 
