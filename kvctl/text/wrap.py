@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from kvctl.text.command_hints import QUOTED, cluster_arguments, command_line
+from kvctl.text.command_hints import CODE_SPAN, cluster_arguments, command_line
 from kvctl.text.escaping import shell_quote
 from kvctl.text.width import cell_width, stabilize_width
 
 _INDENT = "  "
 # Compiled on first use, because every command imports this module.
 _UNBREAKABLE = rf"""(?x)
-        \(?`(?:{QUOTED}|[^`])*+`\S*  # a span in backticks; a quoted key may contain more of them
+        \(?{CODE_SPAN}\S*  # a span in backticks; a quoted key may contain more of them
        | [("'`]*kvctl(?:\ -c\ \S+)? (?:\ [a-z]+){{0,2}}  # a bare command's name
          (?:\ (?: '[^']*' | -\S+ | [A-Z][A-Z:|]*\b | \S*[0-9=<>:/*$']\S* ))*  # its arguments
          \S*
