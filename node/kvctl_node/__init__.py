@@ -119,7 +119,7 @@ import those. Tests enforce this.
 
 from __future__ import annotations
 
-VERSION = __version__ = "0.22.0"
+VERSION = __version__ = "0.23.0"
 
 
 def is_later(version: str) -> bool:
