@@ -11,12 +11,11 @@ import marshal
 import re
 import sys
 from collections.abc import Mapping
+from compression import zstd
 from importlib import import_module
 from importlib.util import MAGIC_NUMBER
 from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
-
-from compression import zstd
 
 BUILD = Path("/build")
 PACKAGES = BUILD / "packages"

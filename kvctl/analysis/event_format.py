@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median_low
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -76,7 +76,6 @@ _GroupedAcrossKeys = SiblingCreated | SiblingsSettled | CopiesBroughtHome | Read
 
 _Counted = HintStored | HintDelivered | CopiesBroughtHome
 """The events whose groups are described by their total count."""
-_Event = TypeVar("_Event", bound=NodeEvent)
 EventGroup = list[NodeEvent]
 
 
@@ -273,7 +272,7 @@ def total_event(group: Sequence[NodeEvent]) -> NodeEvent:
     return HintStored(targets, count, writes=writes, queued=queued, node=holders)
 
 
-def of_type(event_type: type[_Event], events: Iterable[NodeEvent]) -> list[_Event]:
+def of_type[Event: NodeEvent](event_type: type[Event], events: Iterable[NodeEvent]) -> list[Event]:
     """Return the events of one type, in their order."""
     return [event for event in events if isinstance(event, event_type)]
 

@@ -13,7 +13,7 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -23,8 +23,6 @@ from kvctl_node.errors import ConfigError
 
 CONTROL_VARIABLE = "_KVCTL_BENCH_FD"
 RESPONSE_TIMEOUT_S = 30.0
-
-_Message = TypeVar("_Message")
 
 
 class _TakeSnapshot(msgspec.Struct, tag=True):
@@ -102,7 +100,9 @@ class BenchControl:
                     self._run_id = int(line)
             self._socket.settimeout(RESPONSE_TIMEOUT_S)
 
-    def _request(self, request: msgspec.Struct, reply_type: type[_Message]) -> _Message | None:
+    def _request[Message](
+        self, request: msgspec.Struct, reply_type: type[Message]
+    ) -> Message | None:
         """Send a request. Return the reply, or None if the child has not started or has ended."""
         has_started, line = self.run_id is not None, b""
         try:

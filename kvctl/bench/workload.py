@@ -32,7 +32,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import count, cycle
 from operator import attrgetter, itemgetter
 from random import Random
-from typing import Protocol, TypedDict, TypeVar, cast, runtime_checkable
+from typing import Protocol, TypedDict, cast, runtime_checkable
 
 import msgspec
 from msgspec.structs import replace
@@ -65,8 +65,6 @@ SECONDS_MAX = 86_400
 INTERVAL_S_MIN = 0.1
 _SAMPLE_BATCH = 64
 """The number of keys to read that are sampled in one call, which is cheaper than one by one."""
-
-_Request = TypeVar("_Request")
 
 
 class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -399,9 +397,9 @@ class WorkloadClient:
             for key in sorted(stale.keys() - set(check.lost)):
                 self.meter.count_error(stale[key])
 
-    def _until_the_end(
-        self, requests: Iterator[_Request], key_of: Callable[[_Request], bytes]
-    ) -> Iterator[_Request]:
+    def _until_the_end[Request](
+        self, requests: Iterator[Request], key_of: Callable[[Request], bytes]
+    ) -> Iterator[Request]:
         """Yield requests while the measurement lasts, and record when each was sent. HOT PATH.
 
         The caller must submit a request before it takes the next one. Submitting can block until a

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
-from typing import TypeVar
 
 from kvctl.cli.parsing import Command, OptionParser
 from kvctl.cli.registry import COMMANDS
@@ -33,10 +32,7 @@ def all_commands() -> Iterator[Command]:
         yield from load_commands(module).values()
 
 
-CommandFunctionT = TypeVar("CommandFunctionT", bound=Callable[..., ExitCode | None])
-
-
-def command(
+def command[CommandFunctionT: Callable[..., ExitCode | None]](
     name: str,
     *,
     needs: Capability | None = None,

@@ -4,19 +4,17 @@ The single-key methods are those of `KeyValueClient`, made awaitable by `_awaita
 have their own bodies, and take their docstrings from `Client`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Sequence
 from functools import partial, update_wrapper
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Self
 
 from kvctl.client.async_loop import AsyncRequestLoop
 from kvctl.client.async_scans import AsyncScan
 from kvctl.client.client import DEFAULT_TIMEOUT_S, BaseClient, Client
 from kvctl.client.contract import KeyValueClient
-from kvctl.client.operations import AnyOptions, MethodT, Operation
+from kvctl.client.operations import AnyOptions, Operation
 from kvctl.client.request import Page, Pending, PendingGet
 from kvctl.client.results import GetResult
 from kvctl.client.scans import PageQuery, ScanGaps
@@ -27,10 +25,6 @@ from kvctl.paths.selection import unnamed_cluster
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.protocol.client_messages import ClientStatus, Description, StatusDone
 from kvctl_node.protocol.status import NodeSnapshot
-
-Options = ParamSpec("Options")
-PendingT = TypeVar("PendingT", bound=Pending)
-T = TypeVar("T")
 
 simulated_connect_async: ThreadSlot[Callable[..., AsyncClient]] = ThreadSlot()
 """The counterpart of `simulated_connect` for `connect_async`."""
@@ -58,7 +52,7 @@ def connect_async(
     return client
 
 
-def _awaitable(
+def _awaitable[**Options, T](
     blocking: Callable[Concatenate[KeyValueClient, Options], T],
 ) -> Callable[Concatenate[AsyncClient, Options], Coroutine[Any, Any, T]]:
     """Derive a coroutine method from a method that returns the result of `self._run`."""
@@ -73,7 +67,9 @@ def _awaitable(
     return method
 
 
-def _documented_as(blocking: Callable[..., object]) -> Callable[[MethodT], MethodT]:
+def _documented_as[MethodT: Callable[..., Any]](
+    blocking: Callable[..., object],
+) -> Callable[[MethodT], MethodT]:
     """Give a coroutine method the docstring of a `Client` method."""
 
     def decorate(method: MethodT) -> MethodT:
@@ -205,7 +201,7 @@ class AsyncClient(BaseClient):
         send = partial(self._send, self._builder.build, operation, key, argument, options)
         return (await self._loop.call(send)).result()
 
-    async def _call(self, build: Callable[[], PendingT]) -> PendingT:
+    async def _call[PendingT: Pending](self, build: Callable[[], PendingT]) -> PendingT:
         """Send one request and return it once it is done.
 
         The request is built only after a slot has become free.

@@ -19,7 +19,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 from threading import RLock
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from kvctl.client.batch import default_in_flight
 from kvctl.client.connection import ConnectionState
@@ -31,9 +31,6 @@ from kvctl.client.request_loop import SWEEP_INTERVAL_S, RequestLoop, closed_clie
 from kvctl.client.zmq_transport import ZmqTransport
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, OpenFilesError
-
-T = TypeVar("T")
-PendingT = TypeVar("PendingT", bound=Pending)
 
 _CANCELED = "the request was canceled before the response arrived"
 
@@ -81,7 +78,7 @@ class AsyncRequestLoop(RequestLoop):
         self._submitted: list[tuple[Pending, asyncio.Future[None]]] = []
         """The requests submitted since the last turn, each with the future that its task awaits."""
 
-    async def call(self, send: Callable[[], PendingT]) -> PendingT:
+    async def call[PendingT: Pending](self, send: Callable[[], PendingT]) -> PendingT:
         """Wait for a free slot, submit a request with `send`, and return it once it is done.
 
         Canceling the call withdraws the request. Raises `InvalidRequestError` if the client is
@@ -104,7 +101,7 @@ class AsyncRequestLoop(RequestLoop):
         finally:
             attachment.calls -= 1
 
-    async def validate(self, check: Callable[[], T]) -> T:
+    async def validate[T](self, check: Callable[[], T]) -> T:
         """Call `check`, which may need the topology but sends no request. Raises as `call` does."""
         attachment = self._begin_call()
         try:
@@ -183,7 +180,7 @@ class AsyncRequestLoop(RequestLoop):
             self._poll.mirror_to(None)
             attachment.release()
 
-    async def _with_topology(self, attachment: LoopAttachment, prepare: Callable[[], T]) -> T:
+    async def _with_topology[T](self, attachment: LoopAttachment, prepare: Callable[[], T]) -> T:
         """Call `prepare`. If it needs the current topology, fetch that and call it again.
 
         The blocking client instead waits for the topology in the middle of validating a request.

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from numbers import Real
-from typing import TYPE_CHECKING, TypeVar, Unpack
+from typing import TYPE_CHECKING, Unpack
 
 from kvctl.client.arguments import Pairs, check_keys, iterate_pairs, unique_elements
 from kvctl.client.batch_failures import BatchFailures, see_failure
@@ -58,8 +58,6 @@ IN_FLIGHT_DEFAULT = 256
 IN_FLIGHT_PER_NODE = 20
 _RESTORED = "restored"
 """The name in the dots of a counter or a set that was written as a whole."""
-
-PendingT = TypeVar("PendingT", bound=Pending)
 
 
 def default_in_flight(nodes: int) -> int:
@@ -508,7 +506,7 @@ class Batch(ReadWriteBatch):
             if self._last_by_key is not None:
                 self._last_by_key.clear()
 
-    def _submit(
+    def _submit[PendingT: Pending](
         self,
         pending: PendingT,
         on_done: Callable[[Pending], None] | None,

@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ParamSpec, SupportsIndex, TypeVar
+from typing import TYPE_CHECKING, Any, SupportsIndex
 
 from kvctl.client.arguments import as_bytes, check_count
 from kvctl.client.contract import KeyValueClient
@@ -61,8 +61,6 @@ DEFAULT_TIMEOUT_S = 5.0
 _REQUESTS_BEFORE_TOPOLOGY = 3
 """A client that sends this many requests is long-lived enough to benefit from the topology."""
 
-Options = ParamSpec("Options")
-PendingT = TypeVar("PendingT", bound=Pending)
 
 simulated_connect: ThreadSlot[Callable[..., Client]] = ThreadSlot()
 """Inside `kvctl.simulate`, the factory to which `connect` passes the client's options."""
@@ -231,7 +229,7 @@ class BaseClient(GuardedClient):
         """
         self._loop.close()
 
-    def _send(
+    def _send[**Options, PendingT: Pending](
         self,
         build: Callable[Options, PendingT],
         *arguments: Options.args,

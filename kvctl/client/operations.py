@@ -14,13 +14,12 @@ import inspect
 import re
 from collections.abc import Callable, Mapping, Sequence
 from numbers import Integral
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from kvctl.client.expiry import Expiry, parse_expiry
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
 
-MethodT = TypeVar("MethodT", bound=Callable[..., Any])
 AnyOptions = Mapping[str, Any]
 """The options of any operation, as they were passed."""
 REVISION_MAX = (1 << 63) - 1
@@ -232,7 +231,7 @@ class Operation:
         if self._check is not None:
             self._check(options)
 
-    def document(self, method: MethodT) -> MethodT:
+    def document[MethodT: Callable[..., Any]](self, method: MethodT) -> MethodT:
         """Replace `**options` with the options in a method's signature and docstring.
 
         The method itself is returned, so calls cost nothing extra.

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from numbers import Real
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
 
@@ -136,10 +136,6 @@ class EncodedGet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     lists: bool = False
     via: str | None = None
     allow_stale: bool | None = None
-
-
-PendingT = TypeVar("PendingT", bound=Pending)
-WriteT = TypeVar("WriteT", bound=PendingPut)
 
 
 class RequestBuilder:
@@ -324,7 +320,9 @@ class RequestBuilder:
         pending.content_bytes += size + _ELEMENT_OVERHEAD_BYTES * len(unique)
         return pending
 
-    def _update(self, kind: type[WriteT], key: str | bytes, options: EncodedWrite) -> WriteT:
+    def _update[WriteT: PendingPut](
+        self, kind: type[WriteT], key: str | bytes, options: EncodedWrite
+    ) -> WriteT:
         """Build the overwrite that an update extends. Like one, it is forwarded only if needed."""
         return cast(WriteT, self.write(key, b"", options, kind))
 
@@ -455,7 +453,7 @@ class RequestBuilder:
         pending.clock_ahead_s = ahead_s
         return pending
 
-    def generic_request(
+    def generic_request[PendingT: Pending](
         self,
         kind: type[PendingT],
         request: ClientRequest,

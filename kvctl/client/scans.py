@@ -26,7 +26,7 @@ from contextlib import suppress
 from heapq import nsmallest
 from itertools import chain
 from operator import attrgetter
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from kvctl.client.batch import Batch
 from kvctl.client.observing import observe_keys
@@ -57,8 +57,6 @@ OTHER_COORDINATORS_MAX = 3
 """Nodes to try in search of a larger side of a partition. Each may cost a request timeout."""
 
 _START: ScanCursor = (0, b"")
-
-RecordT = TypeVar("RecordT")
 
 
 class ScanGaps:
@@ -331,7 +329,7 @@ class ScanResults(Iterator[GetResult]):
         yield from self._pages
 
 
-def pages_of(
+def pages_of[RecordT](
     results: Iterable[RecordT], *, every_replica: bool = False
 ) -> Iterator[Sequence[RecordT]]:
     """Group the results of any client's scan, for a caller that is going to read all of them.
@@ -345,7 +343,7 @@ def pages_of(
     return ([result] for result in results)
 
 
-def sorted_pages(
+def sorted_pages[RecordT](
     pages: Iterable[Sequence[RecordT]], limit: int | None = None
 ) -> Iterator[Sequence[RecordT]]:
     """Read all pages, and yield their records in key order, or only the first `limit` of them.

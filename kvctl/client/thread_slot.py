@@ -8,12 +8,9 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Generic, TypeVar
-
-Value = TypeVar("Value")
 
 
-class ThreadSlot(threading.local, Generic[Value]):
+class ThreadSlot[Value](threading.local):
     """The calling thread's value, which is initially None."""
 
     _value: Value | None = None

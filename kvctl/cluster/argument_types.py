@@ -14,13 +14,9 @@ from functools import cache, wraps
 from numbers import Integral, Real
 from pathlib import Path
 from types import NoneType, SimpleNamespace, UnionType
-from typing import Any, Literal, ParamSpec, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from kvctl_node.errors import InvalidRequestError
-
-ClassT = TypeVar("ClassT", bound=type)
-Arguments = ParamSpec("Arguments")
-Result = TypeVar("Result")
 
 _SIMPLE_TYPES: dict[object, tuple[tuple[type, ...], str]] = {
     int: ((Integral,), "an integer"),
@@ -35,7 +31,9 @@ _REQUEST_OPTIONS = ("via", "r", "w", "mode")
 """The options of a request that are easily mistaken for those of a client."""
 
 
-def check_argument_types(*, except_in: Collection[str] = ()) -> Callable[[ClassT], ClassT]:
+def check_argument_types[ClassT: type](
+    *, except_in: Collection[str] = ()
+) -> Callable[[ClassT], ClassT]:
     """Return a class decorator that checks the argument types of the constructor and public
     methods.
 
@@ -54,7 +52,9 @@ def check_argument_types(*, except_in: Collection[str] = ()) -> Callable[[ClassT
     return decorate
 
 
-def with_checked_arguments(method: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
+def with_checked_arguments[**Arguments, Result](
+    method: Callable[Arguments, Result],
+) -> Callable[Arguments, Result]:
     """Decorate a function so that it checks the types of its arguments."""
 
     @wraps(method)

@@ -8,8 +8,6 @@ so any number of engines and processes can manage the same cluster.
 
 # ruff: noqa: PLC0415
 
-from __future__ import annotations
-
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
@@ -37,7 +35,9 @@ if TYPE_CHECKING:
     from kvctl.engine.protocols import NodeLogs, Ring
     from kvctl.engine.reports import ClusterStatus, Rows, UpReport
     from kvctl.engine.up_options import UpOptions
-    from kvctl.gateway.gateway_types import GatewayKind, SettingsT
+    from kvctl.gateway.gateway_types import GatewayKind
+    from kvctl.gateway.http_settings import HttpGatewaySettings
+    from kvctl.gateway.settings import GatewaySettings
     from kvctl.paths import ClusterDirectory
     from kvctl.schemas.cluster import DownDocument
     from kvctl.schemas.replication import HintsDocument
@@ -507,7 +507,9 @@ class BuiltinEngine(Engine):
             state.reject_other_releases()
             return change_settings(state, wanted)
 
-    def set_gateway(self, kind: GatewayKind[SettingsT], settings: SettingsT | None) -> None:
+    def set_gateway[SettingsT: (GatewaySettings, HttpGatewaySettings)](
+        self, kind: GatewayKind[SettingsT], settings: SettingsT | None
+    ) -> None:
         """Start or reconfigure a gateway, or stop it if `settings` is None."""
         from kvctl.cluster.lifecycle.sidecars import set_gateway
 

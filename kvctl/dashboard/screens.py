@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from textual.app import App
 from textual.await_complete import AwaitComplete
@@ -19,8 +19,6 @@ from kvctl.dashboard.model.overview_layout import HIGH_HEIGHT, TALL_HEIGHT, VAST
 WIDTHS = [(0, "-tiny"), (72, "-narrow"), (WIDE_WIDTH, "-wide"), (VAST_WIDTH, "-vast")]
 HEIGHTS = [(0, "-low"), (HIGH_HEIGHT, "-high"), (TALL_HEIGHT, "-tall")]
 """The CSS class for each minimum width and height."""
-
-DialogResult = TypeVar("DialogResult")
 
 
 class MainScreen(Screen[None]):
@@ -48,7 +46,7 @@ class Palette(CommandPalette):
         self.query_one(Input).restrict = "[ -~]*"
 
 
-class Dialog(ModalScreen[DialogResult]):
+class Dialog[DialogResult](ModalScreen[DialogResult]):
     """A modal screen above the pages, which is dismissed with a result."""
 
     DEFAULT_CSS = """

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from typing import Any, Generic, TypeVar, get_args, get_origin
+from typing import Any, get_args, get_origin
 
 import msgspec
 
@@ -16,10 +16,8 @@ from kvctl.demos.mistakes import Mistakes, Place
 from kvctl_node.config.suggestions import closest_matches, unknown_field_hint
 from kvctl_node.errors import ConfigError
 
-StructT = TypeVar("StructT", bound=msgspec.Struct)
 
-
-class LenientDecoder(Generic[StructT]):
+class LenientDecoder[StructT: msgspec.Struct]:
     """A decoder for one document. See `unknown_field_hint` for `synonyms`."""
 
     def __init__(

@@ -9,7 +9,6 @@ from __future__ import annotations
 import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -37,8 +36,6 @@ PORTS_PER_NODE = 3
 """The client, peer and event ports, numbered in that order from the base port."""
 DEFAULT_NODES = 5
 DEFAULT_REPLICAS = 3
-
-Value = TypeVar("Value")
 
 
 def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str, ...]]:
@@ -194,7 +191,7 @@ def overlay(base: ClusterConfig, options: UpOptions) -> ClusterConfig:
     )
 
 
-def _or_default(value: Value | None, default: Value) -> Value:
+def _or_default[Value](value: Value | None, default: Value) -> Value:
     return default if value is None else value
 
 

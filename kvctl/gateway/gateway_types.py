@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
@@ -31,13 +31,12 @@ from kvctl_node.storage.disk import durable_file
 
 _SECRET_BYTES: Final = 24
 _PORT_MAX: Final = 65535
-SettingsT = TypeVar("SettingsT", GatewaySettings, HttpGatewaySettings)
 
 POLL_ONLY_HEADER = "Kvctl-Poll-Only"
 """Makes `/health` skip its probe of the nodes, for which `kvctl status` must not wait."""
 
 
-class GatewayKind(ABC, Generic[SettingsT]):
+class GatewayKind[SettingsT: (GatewaySettings, HttpGatewaySettings)](ABC):
     """One of the protocols over which a cluster can be served."""
 
     name: str

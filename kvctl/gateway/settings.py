@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import socket
 from pathlib import Path
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -24,7 +24,6 @@ SECRET_BYTES_MAX = 1024 * 1024
 BACKLOG: Final = 511
 
 TransactionMode = Literal["reject", "batch"]
-StructT = TypeVar("StructT", bound=msgspec.Struct)
 
 
 class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,7 +60,9 @@ class Access(NamedTuple):
         return not self.secret or (self.trusts_owner and is_own_connection(accepted))
 
 
-def load_settings(path: Path, settings_type: type[StructT]) -> StructT | None:
+def load_settings[StructT: msgspec.Struct](
+    path: Path, settings_type: type[StructT]
+) -> StructT | None:
     """Return the settings in a file, or None if the file is missing or unreadable."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=settings_type)

@@ -11,7 +11,7 @@ import logging
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -22,7 +22,6 @@ from kvctl_node.protocol.link_fault import LinkFault
 
 POLL_INTERVAL_S: Final = 0.1
 
-_Document = TypeVar("_Document")
 _log = logging.getLogger(__name__)
 
 
@@ -100,7 +99,7 @@ def _report_path(directory: ClusterDirectory, gateway: str) -> Path:
     return directory.path / f"gateway-faults-{gateway}.json"
 
 
-def _read(path: Path, kind: type[_Document]) -> _Document:
+def _read[Document](path: Path, kind: type[Document]) -> Document:
     try:
         return msgspec.json.decode(path.read_bytes(), type=kind)
     except (FileNotFoundError, NotADirectoryError, *DECODE_ERRORS):

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 from kvctl_node.config.node_order import natural_order as natural_order  # noqa: PLC0414 - re-exported
 from kvctl_node.config.node_order import sort_names as sort_names  # noqa: PLC0414 - re-exported
 from kvctl_node.errors import InvalidRequestError
-
-T = TypeVar("T")
 
 
 def split_list(values: str | Iterable[str] | None) -> list[str]:
@@ -36,7 +33,7 @@ _EXAMPLES = 5
 _SUBJECTS_MAX = 3
 
 
-def sorted_by_name(by_node: Mapping[str, T]) -> list[tuple[str, T]]:
+def sorted_by_name[T](by_node: Mapping[str, T]) -> list[tuple[str, T]]:
     """Return a mapping's items in the natural order of their node names."""
     return sorted(by_node.items(), key=lambda item: natural_order(item[0]))
 

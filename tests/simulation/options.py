@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -36,8 +36,6 @@ from kvctl_node.config import (
 from kvctl_node.config.data_centers import majority
 from tests.simulation.tiny_limits import SETTINGS, draw_constants, draw_some
 from tests.simulation.world.keys import CRDTS, LINEARIZABLE, LINEARIZABLE_PREFIX, Kind
-
-T = TypeVar("T")
 
 CLUSTER_ID = "simulation"
 MODES = {
@@ -588,7 +586,7 @@ def _draw_quorum(rng: random.Random, nodes: int) -> QuorumConfig:
     return QuorumConfig(n, r, w, rng.choice(["strict", "sloppy"]))
 
 
-def _draw_weights(rng: random.Random, choices: Iterable[T], share: float = 0.6) -> dict[T, int]:
+def _draw_weights[T](rng: random.Random, choices: Iterable[T], share: float = 0.6) -> dict[T, int]:
     return {choice: rng.choice([1, 3]) for choice in choices if rng.random() < share}
 
 

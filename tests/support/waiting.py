@@ -9,11 +9,9 @@ The clock is bound at import, so that a test that replaces `time.monotonic` cann
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from time import monotonic, sleep
-from typing import TypeVar
 
 DEADLINE_S = 180.0
 
-Result = TypeVar("Result")
 Description = str | Callable[[], str]
 """What a test is waiting for. A function is called on failure, to describe the final state."""
 
@@ -63,7 +61,7 @@ async def async_attempts(what: Description = "a condition") -> AsyncIterator[Non
         yield
 
 
-def wait_until(
+def wait_until[Result](
     condition: Callable[[], Result],
     what: Description = "a condition",
     *,

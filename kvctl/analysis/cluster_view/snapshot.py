@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property, reduce
 from itertools import chain, combinations, pairwise
 from operator import add, attrgetter
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -62,7 +62,6 @@ _SILENT_STATES = {
     ProcessStatus.DEAD: DEAD,
     ProcessStatus.STOPPED: STOPPED,
 }
-_Figure = TypeVar("_Figure", int, Outcomes)
 
 
 class Onset(NamedTuple):
@@ -92,7 +91,7 @@ class Rates(msgspec.Struct, frozen=True):
     """Messages received from clients and peers."""
 
 
-def sum_if_known(figures: Sequence[_Figure | None]) -> _Figure | None:
+def sum_if_known[Figure: (int, Outcomes)](figures: Sequence[Figure | None]) -> Figure | None:
     """Return the sum of the figures, or None if there are none or any of them is missing."""
     known = [figure for figure in figures if figure is not None]
     return reduce(add, known) if known and len(known) == len(figures) else None

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce
 from itertools import groupby, pairwise
 from operator import xor
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from kvctl.analysis.merkle.merkle_diff import (
     EMPTY_HASH,
@@ -48,14 +48,11 @@ from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 
 FETCH_ATTEMPTS_MAX = 3
 
-Arguments = TypeVar("Arguments")
-Response = TypeVar("Response")
-
 
 class AdminQueries(Protocol):
     """The part of the admin client (`kvctl.cluster.monitoring.admin_client`) used here."""
 
-    def query(
+    def query[Arguments, Response](
         self,
         arguments: Mapping[str, Arguments],
         command: AdminCommand[Arguments, Response],
@@ -65,7 +62,7 @@ class AdminQueries(Protocol):
         """Send `command` to each node with that node's arguments, and return the responses."""
         ...
 
-    def query_one(
+    def query_one[Arguments, Response](
         self, node: str, command: AdminCommand[Arguments, Response], arguments: Arguments
     ) -> Response:
         """Send `command` to one node. Raise `ClusterUnreachableError` if it does not respond."""

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import reduce
 from operator import add
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -21,8 +21,6 @@ PERIOD_GAP_MAX_MS = 3000
 
 ONGOING = 2**62
 """The `ended_ms` of a span that has not ended."""
-
-_Report = TypeVar("_Report")
 
 
 class Span(NamedTuple):
@@ -67,11 +65,11 @@ def covered_ms(spans: Iterable[Span]) -> int:
     return total_ms
 
 
-def group_periods(
-    reports: Iterable[_Report], span_of: Callable[[_Report], Span]
-) -> list[tuple[Span, list[_Report]]]:
+def group_periods[Report](
+    reports: Iterable[Report], span_of: Callable[[Report], Span]
+) -> list[tuple[Span, list[Report]]]:
     """Group the reports whose spans adjoin. Return each period with its reports, in time order."""
-    periods: list[tuple[Span, list[_Report]]] = []
+    periods: list[tuple[Span, list[Report]]] = []
     for report in sorted(reports, key=span_of):
         span = span_of(report)
         if periods and periods[-1][0].adjoins(span):

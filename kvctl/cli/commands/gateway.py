@@ -1,7 +1,5 @@
 """`kvctl gateway`: start, stop and inspect the gateways for Redis and HTTP clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Any, Literal, get_args
@@ -17,9 +15,10 @@ from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.gateway import peer_auth
-from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.runtime_state import Refusal, describe_refusals
-from kvctl.gateway.settings import HOST, TransactionMode
+from kvctl.gateway.settings import HOST, GatewaySettings, TransactionMode
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import GatewayDocument, GatewayState
 from kvctl.terminal.output import Document, OutputFormat, Table
@@ -104,7 +103,7 @@ def redis(
     return code
 
 
-def _with_auth(
+def _with_auth[SettingsT: (GatewaySettings, HttpGatewaySettings)](
     run: Invocation,
     kind: GatewayKind[SettingsT],
     file: Path | None,
@@ -136,7 +135,9 @@ def explain_secret(run: Invocation, kind: GatewayKind[Any]) -> None:
         )
 
 
-def _admits_owner(kind: GatewayKind[SettingsT], settings: SettingsT) -> bool:
+def _admits_owner[SettingsT: (GatewaySettings, HttpGatewaySettings)](
+    kind: GatewayKind[SettingsT], settings: SettingsT
+) -> bool:
     return kind.trusts_owner(settings) and peer_auth.is_supported()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
     from kvctl.cli.request_explanation.evidence import Operation
     from kvctl.client import GetResult, KeyValueClient, PutResult, Version
-
-ResultT = TypeVar("ResultT", bound="PutResult")
 
 
 class KeyNotFoundError(KvctlError):
@@ -61,7 +59,7 @@ def maybe_trace(
 # ------------------------------------------------------------------ writes and versions
 
 
-def run_write(
+def run_write[ResultT: PutResult](
     run: Invocation,
     client: KeyValueClient,
     operation: Operation,

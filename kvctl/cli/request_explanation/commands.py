@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from kvctl.cli.context import Invocation
     from kvctl.cli.render.trace import RequestTrace
     from kvctl.client import GetResult, PutResult
-
-ResultT = TypeVar("ResultT", bound="PutResult")
 
 
 def explain_read(run: Invocation, traced: RequestTrace, read: Callable[[], GetResult]) -> GetResult:
@@ -42,7 +40,7 @@ def explain_read(run: Invocation, traced: RequestTrace, read: Callable[[], GetRe
     return result
 
 
-def explain_write(
+def explain_write[ResultT: PutResult](
     run: Invocation,
     traced: RequestTrace,
     operation: Operation,

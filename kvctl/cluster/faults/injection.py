@@ -18,8 +18,6 @@ nodes was running at the time.
 The public methods of `Network` list hidden faults only in redacted form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -38,12 +36,7 @@ from kvctl.cluster.faults.fault_files import (
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
 from kvctl.cluster.faults.link_recovery import disconnected_nodes, recovering_links, wait_for_links
 from kvctl.cluster.history.recorder import History, now_ms
-from kvctl.cluster.monitoring.admin_client import (
-    RESPONSE_TIMEOUT_S,
-    AdminClient,
-    Arguments,
-    Response,
-)
+from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.version_skew import reject_other_releases
@@ -380,7 +373,7 @@ class Network:
         if fault_id not in active and fault_id not in self._run.faults:
             raise unknown_fault_error(fault_id, active)
 
-    def _query(
+    def _query[Arguments, Response](
         self,
         config: ClusterConfig,
         command: AdminCommand[Arguments, Response],

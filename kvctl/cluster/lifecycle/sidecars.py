@@ -4,8 +4,6 @@ Sidecars stop with the cluster. Like a node, a killed sidecar stays down until `
 `kvctl status` and `kvctl doctor` report it.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any, Final
@@ -18,9 +16,10 @@ from kvctl.cluster.processes.spawn import background_log_path, spawn_background,
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError, WaitTimeoutError
-from kvctl.gateway.gateway_types import GATEWAYS, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.gateway_types import GATEWAYS, REDIS, GatewayKind
+from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.runtime_state import read_runtime_state
-from kvctl.gateway.settings import HOST
+from kvctl.gateway.settings import HOST, GatewaySettings
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import (
     ProcessIdentity,
@@ -98,7 +97,7 @@ def find_gateway(directory: Path, kind: GatewayKind[Any] = REDIS) -> list[Proces
     return find_background_processes(directory, kind.flag)
 
 
-def is_serving(
+def is_serving[SettingsT: (GatewaySettings, HttpGatewaySettings)](
     directory: ClusterDirectory, settings: SettingsT, kind: GatewayKind[Any] = REDIS
 ) -> bool:
     """Return True if this cluster's gateway process holds the configured port.
@@ -130,7 +129,7 @@ def gateway_document(
     )
 
 
-def set_gateway(
+def set_gateway[SettingsT: (GatewaySettings, HttpGatewaySettings)](
     state: LockedState, settings: SettingsT | None, kind: GatewayKind[Any] = REDIS
 ) -> None:
     """Start a gateway, or restart it if its settings or its secret have changed.
@@ -164,7 +163,7 @@ def set_gateway(
         _start_gateway(state.directory, settings, kind)
 
 
-def _start_gateway(
+def _start_gateway[SettingsT: (GatewaySettings, HttpGatewaySettings)](
     directory: ClusterDirectory, settings: SettingsT, kind: GatewayKind[Any]
 ) -> None:
     """Start a gateway's process, and wait until it accepts connections."""

@@ -96,7 +96,7 @@ class VersionSearch:
                 return False
         return True
 
-    def _read(self, name: str) -> Generator[Copy, None, None]:
+    def _read(self, name: str) -> Generator[Copy]:
         """Yield a node's readable records. If it stops reporting them, the rest come from disk."""
         position = (-1, b"")
         if name in self._running:

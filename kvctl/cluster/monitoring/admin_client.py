@@ -8,7 +8,6 @@ rejection is raised as the error type that the node specified, and an undecodabl
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -24,9 +23,6 @@ from kvctl_node.protocol.status import NodeSnapshot
 
 RESPONSE_TIMEOUT_S = 1.0
 """The timeout for an admin command. It is short because commands only start work or read state."""
-
-Arguments = TypeVar("Arguments")
-Response = TypeVar("Response")
 
 
 class AdminClient:
@@ -53,7 +49,7 @@ class AdminClient:
     def __exit__(self, *exception: object) -> None:
         self.connections.close()
 
-    def query_all(
+    def query_all[Arguments, Response](
         self, command: AdminCommand[Arguments, Response], arguments: Arguments
     ) -> dict[str, Response]:
         """Send a command to every node. Raises `ClusterUnreachableError` if none responds."""
@@ -65,7 +61,7 @@ class AdminClient:
             )
         return responses
 
-    def query_one(
+    def query_one[Arguments, Response](
         self, node: str, command: AdminCommand[Arguments, Response], arguments: Arguments
     ) -> Response:
         """Send a command to one node. Raises `ClusterUnreachableError` if it does not respond."""
@@ -78,14 +74,14 @@ class AdminClient:
             )
         return responses[node]
 
-    def broadcast(
+    def broadcast[Response](
         self, command: AdminCommand[NoArguments, Response], names: Iterable[str] | None = None
     ) -> dict[str, Response]:
         """Send a command without arguments to nodes (default: all), and return the responses."""
         targets = self.names if names is None else names
         return self.query(dict.fromkeys(targets, NoArguments()), command)
 
-    def query(
+    def query[Arguments, Response](
         self,
         arguments: Mapping[str, Arguments],
         command: AdminCommand[Arguments, Response],
@@ -131,7 +127,9 @@ class AdminClient:
         return tuple(name for name in self.names if name not in responded)
 
 
-def admin_request(command: AdminCommand[Arguments, Response], arguments: Arguments) -> ClientAdmin:
+def admin_request[Arguments, Response](
+    command: AdminCommand[Arguments, Response], arguments: Arguments
+) -> ClientAdmin:
     """Return the message that invokes a command."""
     return ClientAdmin(0, command.name, msgspec.to_builtins(arguments, builtin_types=(bytes,)))
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import cached_property
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.admin_client import admin_request, rejection_error
@@ -36,14 +36,12 @@ from kvctl_node.protocol.inspect_messages import (
 if TYPE_CHECKING:
     from kvctl.cluster.monitoring.offline_nodes import OfflineNodes
 
-Arguments = TypeVar("Arguments")
-Answer = TypeVar("Answer")
 _FIRST_WAIT_S = 0.5
 """How long to wait for a node before examining its process."""
 _WITHOUT_PROCESS = ("dead", "stopped")
 
 
-class _Responses(NamedTuple, Generic[Answer]):
+class _Responses[Answer](NamedTuple):
     """The outcome of one command."""
 
     answers: dict[str, Answer]
@@ -140,7 +138,7 @@ class Inspector:
                 return nullcontext()
             raise
 
-    def _query(
+    def _query[Arguments, Answer](
         self,
         connections: AdminConnections | None,
         config: ClusterConfig,

@@ -8,8 +8,6 @@ refused, and the long part of an action runs as a task beside the queue. A confi
 depend on the event loop, so it also runs if the dashboard quits first (see `exit_report`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
@@ -38,7 +36,7 @@ from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.model.partition_detection import explain_timeout
 from kvctl.dashboard.pages.base import Page
-from kvctl.dashboard.screens import Dialog, DialogResult, is_typing
+from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
@@ -255,7 +253,7 @@ class EngineActionRunner:
         )
         self._open_dialog(dialog, on_confirmation)
 
-    def _open_dialog(
+    def _open_dialog[DialogResult](
         self, dialog: Dialog[DialogResult], callback: Callable[[DialogResult | None], None] | None
     ) -> None:
         """Show `dialog` once the user stops typing, so that a stray letter cannot act on it."""

@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import Future, wait
 from contextlib import closing
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
 from rich.text import Text
 from textual.app import App
@@ -32,7 +32,6 @@ from kvctl.errors import ContradictionError, HomeError
 from kvctl.text.durations import format_duration
 
 REFRESH_S = 0.5
-_Result = TypeVar("_Result")
 
 
 class TaskRunner:
@@ -134,14 +133,14 @@ def failure_warning(what: str, exception: BaseException) -> ExitNotice:
     return ExitNotice(f"{what} failed: {error.message}", error.hint)
 
 
-def run_in_thread(
-    function: Callable[[], _Result], after: Collection[Future[Any]] = ()
-) -> Future[_Result]:
+def run_in_thread[Result](
+    function: Callable[[], Result], after: Collection[Future[Any]] = ()
+) -> Future[Result]:
     """Call `function` in a daemon thread once the futures in `after` are done.
 
     The call cannot be canceled. An `OSError`, as on a full disk, becomes a `HomeError`.
     """
-    result = Future[_Result]()
+    result = Future[Result]()
     result.set_running_or_notify_cancel()
 
     def run() -> None:

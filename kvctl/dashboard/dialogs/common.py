@@ -1,7 +1,5 @@
 """The confirmation, help and context menu dialogs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import ClassVar
 
@@ -17,7 +15,7 @@ from textual.widgets import Button, Input, OptionList
 
 from kvctl.dashboard.actions.action import abbreviate
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem
-from kvctl.dashboard.screens import Dialog, DialogResult
+from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.advice_text import AdviceText
 from kvctl.dashboard.widgets.fixed_table import cursor_style
@@ -159,7 +157,7 @@ class EndDemoDialog(ConfirmDialog):
         super().__init__((), ["The demo has not finished. Quit anyway?"])
 
 
-class Popup(Dialog[DialogResult]):
+class Popup[DialogResult](Dialog[DialogResult]):
     """A dialog that closes on a click outside it or on its bottom border.
 
     Use it only for dialogs in which the user enters nothing that a stray click could discard.

@@ -20,7 +20,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import zmq.asyncio
 from msgspec.structs import replace
@@ -83,8 +83,6 @@ _POLLED_COMMANDS: tuple[AdminCommand[Any, Any], ...] = (
 )
 _IDS_PER_POLL = len(_POLLED_COMMANDS) + 2
 """The number of request IDs reserved per poll, so that late replies can be recognized."""
-
-Response = TypeVar("Response")
 
 
 class ProcessInfo(NamedTuple):
@@ -391,7 +389,7 @@ def _decode_replies(frame: bytes) -> list[ClientReply]:
         return []  # the peer speaks a different protocol version
 
 
-def _admin_response(
+def _admin_response[Response](
     replies: Mapping[int, ClientReply], command: AdminCommand[Any, Response]
 ) -> Response | None:
     """Return the response to `command`, or None if it is missing or malformed."""

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import ClassVar, NamedTuple, TypeVar
+from typing import ClassVar, NamedTuple
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -59,7 +59,6 @@ TYPED_COLUMNS = (*COLUMNS[:-1], Column("TYPE", 8, max_width=16), COLUMNS[-1])
 """The columns of a page that has a counter, a set or a linearizable key."""
 _PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "
 _TOO_MANY_KEYS = "too many keys, so any page may omit some"
-_Result = TypeVar("_Result")
 
 
 class BrowserPosition(NamedTuple):
@@ -248,12 +247,12 @@ class KeyBrowser(Dialog[BrowserPosition]):
         self._is_ready.clear()
         self._start(run)
 
-    async def _show(self, dialog: Dialog[_Result]) -> _Result:
+    async def _show[Result](self, dialog: Dialog[Result]) -> Result:
         self._report()
         self._is_ready.set()
         return await self.app.push_screen_wait(dialog)
 
-    async def _call(self, function: Callable[..., _Result], *args: object) -> _Result:
+    async def _call[Result](self, function: Callable[..., Result], *args: object) -> Result:
         return await asyncio.wrap_future(self._thread.submit(function, *args))
 
     async def _rescan(self) -> None:

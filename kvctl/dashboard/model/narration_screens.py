@@ -9,9 +9,6 @@ from __future__ import annotations
 import re
 import textwrap
 from collections.abc import Sequence
-from typing import TypeVar
-
-Row = TypeVar("Row")
 
 OUTPUT_ROWS_MIN = 3
 """The room that must be left below a repeated text or command."""
@@ -21,7 +18,7 @@ _COLUMN = re.compile(r"x+( x+)*")
 """A column in a mask that has an `x` wherever a row has text. Two spaces separate columns."""
 
 
-def split_into_screens(
+def split_into_screens[Row](
     text: Sequence[Row], commands: Sequence[tuple[Sequence[Row], Sequence[Row]]], height: int
 ) -> list[list[Row]]:
     """Return screens of at most `height` rows. `commands` has each command's rows and its output's.

@@ -13,7 +13,7 @@ and `receive_lookup`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, cast
 
 from textual.containers import Container
 from textual.widget import Widget
@@ -39,10 +39,9 @@ if TYPE_CHECKING:
 
 Lookup = Callable[["Lookups"], object]
 """A page's query, which is called in a worker thread."""
-_Panel = TypeVar("_Panel", bound=Widget)
 
 
-def panel(title: str, widget: _Panel) -> _Panel:
+def panel[Panel: Widget](title: str, widget: Panel) -> Panel:
     """Give `widget` a title and a border, which are shown if the screen is large enough."""
     widget.border_title = title
     return widget.add_class("panel")

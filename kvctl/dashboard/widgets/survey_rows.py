@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypeVar
 
 from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX
 from kvctl.dashboard.charts.sparkline import pulse_trace, sparkline
@@ -35,7 +34,6 @@ from kvctl.engine.node_survey import NodeReport, Validation
 PULSE_WIDTH = 8
 GOSSIP_WIDTHS = (15, 9, 3, 1)
 """Gossip matrix column widths. The first has room for a state's name and a heartbeat."""
-_Number = TypeVar("_Number", int, float)
 
 NODE_COLUMNS = (
     Column("STATE", STATE_WIDTH),
@@ -97,7 +95,9 @@ def _reports(context: RenderContext, view: SurveyedView) -> Iterator[tuple[str, 
     return ((name, view.report(name)) for name in view.nodes if context.matches(name))
 
 
-def _number(value: _Number | None, format_value: Callable[[_Number], str], style: str = "") -> Cell:
+def _number[Number: (int, float)](
+    value: Number | None, format_value: Callable[[Number], str], style: str = ""
+) -> Cell:
     return UNKNOWN if value is None else Cell(format_value(value), style)
 
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from kvctl.client import GetResult, Pending, ScanGaps
 from kvctl.client.async_client import AsyncClient
@@ -30,8 +30,6 @@ from kvctl_node.errors import Hint, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.extensions.cassandra.client import CassandraClient
-
-T = TypeVar("T")
 
 
 class AsyncCassandraClient(AsyncClient):
@@ -120,7 +118,7 @@ class AsyncCassandraClient(AsyncClient):
 
     # ------------------------------------------------------------------ setup
 
-    async def _set_up(self, step: Callable[[CassandraClient], T]) -> T:
+    async def _set_up[T](self, step: Callable[[CassandraClient], T]) -> T:
         """Run a step that blocks until the client is ready, in the setup thread if it is not."""
         self._check_open()
         self._check_cluster()
@@ -132,7 +130,7 @@ class AsyncCassandraClient(AsyncClient):
         self._check_open()
         return result
 
-    def _run_step(self, step: Callable[[CassandraClient], T], queued_s: float) -> T:
+    def _run_step[T](self, step: Callable[[CassandraClient], T], queued_s: float) -> T:
         """Run a step in the setup thread.
 
         The steps that were queued behind a failure to connect share it. Otherwise, each would add

@@ -8,18 +8,15 @@ The server chooses the timestamp. `kvctl.extensions.targets.cassandra.attempts` 
 when another coordinator may be tried.
 """
 
-from __future__ import annotations
-
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 from cassandra import ConsistencyLevel
 
-from kvctl.extensions.targets.cassandra.statements import Statement
 from kvctl.extensions.targets.cassandra.ttl import ttl_until
 from kvctl_node.errors import ConditionFailedError
 
 
-class ConditionalWrites(NamedTuple, Generic[Statement]):
+class ConditionalWrites[Statement](NamedTuple):
     """The two transactions, as CQL or as prepared statements."""
 
     put: Statement
@@ -35,7 +32,7 @@ def conditional_queries(table: str) -> ConditionalWrites[str]:
     return ConditionalWrites(put, f"DELETE FROM {table} WHERE key = ? IF value = ?")
 
 
-def choose_conditional_write(
+def choose_conditional_write[Statement](
     writes: ConditionalWrites[Statement],
     key: bytes,
     value: bytes | None,

@@ -7,12 +7,11 @@ Source: Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Inpu
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
-
-Part = TypeVar("Part")
 
 
-def minimize(parts: Sequence[Part], predicate: Callable[[Sequence[Part]], bool]) -> list[Part]:
+def minimize[Part](
+    parts: Sequence[Part], predicate: Callable[[Sequence[Part]], bool]
+) -> list[Part]:
     """Return a small subsequence of `parts` that still satisfies `predicate`.
 
     The predicate must hold for all of `parts`. If it is monotonic (adding parts never makes it

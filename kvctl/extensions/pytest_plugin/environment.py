@@ -5,8 +5,6 @@ were left alone or removed, an application would use the inherited address or it
 either could be a store with real data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -16,8 +14,9 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.gateway_types import HTTP, HTTP_VARIABLES, REDIS, GatewayKind, SettingsT
-from kvctl.gateway.settings import TransactionMode
+from kvctl.gateway.gateway_types import HTTP, HTTP_VARIABLES, REDIS, GatewayKind
+from kvctl.gateway.http_settings import HttpGatewaySettings
+from kvctl.gateway.settings import GatewaySettings, TransactionMode
 from kvctl.paths import DEFAULT_ENGINE
 
 
@@ -45,7 +44,7 @@ def export(
         yield variables
 
 
-def _ensure_running(
+def _ensure_running[SettingsT: (GatewaySettings, HttpGatewaySettings)](
     cluster: Cluster,
     kind: GatewayKind[SettingsT],
     configure: Callable[[SettingsT | None], None],

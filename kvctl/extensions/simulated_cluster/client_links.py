@@ -12,7 +12,6 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import count, product
-from typing import TypeVar
 
 from kvctl.client.environment import Disconnect
 from kvctl.extensions.simulated_cluster.hosts import SimulatedHosts
@@ -32,7 +31,6 @@ from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.runtime.transport.client_links import MANAGEMENT_MESSAGES
 
 HANDSHAKE_RETRY_S = 0.02
-Message = TypeVar("Message")
 
 
 @dataclass(frozen=True)
@@ -201,7 +199,7 @@ class SimulatedChannel:
         if self._routing_id is not None:
             self._transmit(self._client, lambda: self._on_frame(frame))
 
-    def _filter(
+    def _filter[Message](
         self, links: list[Link], messages: list[Message], forward: Callable[[list[Message]], None]
     ) -> None:
         """Apply the faults on `links`, and forward the messages that get through."""

@@ -15,7 +15,7 @@ import random
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -53,11 +53,8 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.peer_messages import PeerMessage
 
-ResponseT = TypeVar("ResponseT")
-ReplyT = TypeVar("ReplyT")
 
-
-def expect_reply(reply: ClientReply, kind: type[ReplyT]) -> ReplyT:
+def expect_reply[ReplyT](reply: ClientReply, kind: type[ReplyT]) -> ReplyT:
     """Return `reply` narrowed to `kind`, or raise the matching `StoreError` if it is a failure."""
     if isinstance(reply, Failed):
         raise failure_error(reply, reply.hint, writes=kind is PutDone)
@@ -267,7 +264,7 @@ class SimulatedCluster(SimulatedHosts):
         self.send(via, ClientDescribe(request_id))
         return decode_topology(expect_reply(self.await_reply(request_id), Description))
 
-    def command(
+    def command[ResponseT](
         self, via: str, command: AdminCommand[Any, ResponseT], **arguments: object
     ) -> ResponseT:
         """Run an admin command and return its response. Raise `StoreError` if it is rejected."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import TypeVar
 
 from redis.exceptions import (
     AuthenticationError,
@@ -21,7 +20,6 @@ from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, without_secrets
 from kvctl_node.errors import UnavailableError
 
-_E = TypeVar("_E", bound=BaseException)
 DRIVER_ERRORS = (RedisError, RedisClusterException, OSError)
 """The exceptions that redis-py raises. Its cluster client has a separate exception hierarchy."""
 _UNSENT = re.compile(r"connecting to|writing to socket|max number of clients reached")
@@ -46,7 +44,7 @@ def is_indeterminate(error: BaseException) -> bool:
     return not _UNSENT.search(str(error))
 
 
-def find_cause(error: BaseException, kind: type[_E]) -> _E | None:
+def find_cause[E: BaseException](error: BaseException, kind: type[E]) -> E | None:
     """Return the first exception of type `kind` among `error` and its causes, if there is one."""
     return next((each for each in (error, *_causes(error)) if isinstance(each, kind)), None)
 

@@ -30,7 +30,7 @@ from __future__ import annotations
 import base64
 import math
 from collections.abc import Iterator, Sequence
-from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
+from typing import IO, TYPE_CHECKING, Any, Literal
 
 import msgspec
 
@@ -77,7 +77,6 @@ _TYPES = {"counter": ValueType.COUNTER, "set": ValueType.SET}
 
 Fields = dict[str, msgspec.Raw]
 """The members of a JSON object, with their values still unparsed."""
-T = TypeVar("T")
 
 
 class MissingKeyError(InvalidRequestError):
@@ -300,7 +299,7 @@ def to_backup_object(result: GetResult) -> BackupObject | None:
     )
 
 
-def decode_json(text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
+def decode_json[T](text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
     """Decode JSON text. Raise `InvalidRequestError` if it is invalid."""
     try:
         return decoder.decode(text)

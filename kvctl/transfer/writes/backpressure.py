@@ -18,8 +18,6 @@ repeated too.
 A retry is a new request, so the caller has to replace the earlier attempt (see `unknown_attempt`).
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
@@ -31,7 +29,7 @@ from kvctl.client.outcome import has_cause
 from kvctl.client.request import PendingPut
 from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
-from kvctl.transfer.writes.unknown_attempt import AttemptFinder, Key
+from kvctl.transfer.writes.unknown_attempt import AttemptFinder
 from kvctl.transfer.writes.usable_nodes import UsableNodes
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
@@ -123,7 +121,7 @@ class Backpressure:
         if isinstance(batch, Batch):
             follow_window(batch, self._adaptive)
 
-    def repeat(
+    def repeat[Key: (str, bytes)](
         self,
         failures: Mapping[Key, StoreError],
         write: Callable[[Sequence[Key]], Mapping[Key, StoreError]],

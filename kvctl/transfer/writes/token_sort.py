@@ -7,7 +7,6 @@ fewer nodes, which can process them in batches. The records of one key keep thei
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
 from kvctl_node.ring.partitioner import hash_of
@@ -17,10 +16,8 @@ SORTED_LINES = 8192
 BYTES_MAX = 16 * 1024 * 1024
 """The limit on the size of a group, which bounds memory use when values are large."""
 
-T = TypeVar("T")
 
-
-def bounded_groups(
+def bounded_groups[T](
     items: Iterable[T], items_max: int, size_of: Callable[[T], int]
 ) -> Iterator[list[T]]:
     """Yield groups of at most `items_max` items, ending a group once it exceeds `BYTES_MAX`."""

@@ -8,7 +8,7 @@ If that replica has failed in the meantime, the read cannot see the attempt (`ma
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kvctl.client import Client, GetResult, Pending
 from kvctl.client.results import stored_object
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from kvctl.client.topology import ClusterMap
     from kvctl.transfer.writes.usable_nodes import UsableNodes
     from kvctl_node.causality.causal_context import Dot
-
-Key = TypeVar("Key", str, bytes)
 
 
 class UnknownAttempt:
@@ -64,7 +62,7 @@ class AttemptFinder:
         self._nodes = nodes
         self._topology: ClusterMap | None = None
 
-    def read_replicas(
+    def read_replicas[Key: (str, bytes)](
         self, keys: Sequence[Key], needs_read_quorum: Callable[[Key], bool] = lambda key: False
     ) -> dict[Key, PendingGet]:
         """Read keys from all replicas that can answer, and return the finished reads.
@@ -126,7 +124,7 @@ class AttemptFinder:
         r = min(n - nodes.sufficient_replicas + 1, replied)
         return {"r": r, "repair": "blocking"} if replied >= n - r + 1 else None
 
-    def _read(self, keys: Sequence[Key], r: int | None) -> dict[Key, PendingGet]:
+    def _read[Key: (str, bytes)](self, keys: Sequence[Key], r: int | None) -> dict[Key, PendingGet]:
         """Read keys without blocking repair, which needs more than half of the replicas."""
         is_linearizable = self._client.is_linearizable
         with self._client.batch(raise_errors=False) as batch:

@@ -20,11 +20,8 @@ from __future__ import annotations
 import codecs
 import json
 import re
-from typing import TypeVar
 
 import msgspec
-
-T = TypeVar("T")
 
 DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 """Errors that `normalize_text` and the msgspec decoders raise for unreadable input."""
@@ -70,12 +67,12 @@ def normalize_text(data: bytes) -> bytes:
     return data.removeprefix(codecs.BOM_UTF8)
 
 
-def read_json(data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
+def read_json[T](data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
     """Decode JSON in any Unicode encoding. Raises one of `DECODE_ERRORS`."""
     return decoder.decode(normalize_text(data))
 
 
-def read_toml(data: bytes, type: type[T]) -> T:
+def read_toml[T](data: bytes, type: type[T]) -> T:
     """Decode TOML as `type`. Raises one of `DECODE_ERRORS`."""
     text = normalize_text(data)
     _check_toml_sizes(text)

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Hashable, Iterator, Sequence
-from typing import ClassVar, Final, Generic, TypeVar
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -56,9 +56,6 @@ MIN_TIMEOUT_FRACTION = 0.5
 A request with less time would shorten the deadline of the others.
 """
 
-Request = TypeVar("Request", ClientGet, ClientPut)
-LocalResult = TypeVar("LocalResult")
-
 
 _LEVELS: Final = {int(level): level for level in ConsistencyLevel}
 
@@ -77,7 +74,9 @@ def min_batch_deadline_ms(here: CoordinatingNode, now: Instant) -> int:
     return now.wall_ms + int(MIN_TIMEOUT_FRACTION * here.timing.replica_timeout_ms)
 
 
-class BatchEntry(msgspec.Struct, Generic[Request, LocalResult], frozen=True, gc=False):
+class BatchEntry[Request: (ClientGet, ClientPut), LocalResult](
+    msgspec.Struct, frozen=True, gc=False
+):
     """A batched request, with the result of its local read or write."""
 
     request: Request
@@ -87,7 +86,7 @@ class BatchEntry(msgspec.Struct, Generic[Request, LocalResult], frozen=True, gc=
     """The request's share of the message to each replica."""
 
 
-class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
+class RequestBatch[Request: (ClientGet, ClientPut), LocalResult](RequestCoordinator):
     """Coordinator for several requests from one client that go to the same primary replicas."""
 
     op: ClassVar[str]
@@ -269,7 +268,7 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
             self.done = True  # Otherwise, keep relaying replies to requests with time left.
 
 
-class ReplicaBucket(Generic[Request, LocalResult]):
+class ReplicaBucket[Request: (ClientGet, ClientPut), LocalResult]:
     """The requests from one frame that go to the same replicas."""
 
     def __init__(self, plan: ReplicaPlan) -> None:
@@ -290,7 +289,7 @@ class ReplicaBucket(Generic[Request, LocalResult]):
             yield chunk
 
 
-class BatchGrouper(Generic[Request, LocalResult]):
+class BatchGrouper[Request: (ClientGet, ClientPut), LocalResult]:
     """A helper that groups the requests of a frame by replica set."""
 
     def __init__(

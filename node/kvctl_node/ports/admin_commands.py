@@ -9,7 +9,7 @@ error's message.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -17,9 +17,6 @@ from kvctl_node.errors import FailureKind, InvalidRequestError, StoreError, Unav
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import AdminCommand
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed, FailureCause
-
-Arguments = TypeVar("Arguments")
-Result = TypeVar("Result")
 
 
 class _Registration(msgspec.Struct, frozen=True):
@@ -37,7 +34,7 @@ class AdminCommands:
         self.requests_served = 0
         """The number of admin, status and describe requests that clients have sent."""
 
-    def register(
+    def register[Arguments, Result](
         self,
         command: AdminCommand[Arguments, Result],
         handler: Callable[[Arguments, Instant], Result],
@@ -68,7 +65,9 @@ class AdminCommands:
             return Failed(request.id, kind, error.message, error.hint, cause=error._cause)
 
 
-def _parse_arguments(command: AdminCommand[Arguments, Any], arguments: dict[str, Any]) -> Arguments:
+def _parse_arguments[Arguments](
+    command: AdminCommand[Arguments, Any], arguments: dict[str, Any]
+) -> Arguments:
     """Convert `arguments` to the command's argument type, or raise `InvalidRequestError`."""
     try:
         return msgspec.convert(arguments, command.arguments, builtin_types=(bytes,))

@@ -12,7 +12,7 @@ long-running work, and the caller polls for progress.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Final, Generic, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 
@@ -20,12 +20,10 @@ from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief, StorageStats, StreamingStatus
 
-Arguments = TypeVar("Arguments")
-Answer = TypeVar("Answer")
 Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
-class AdminCommand(NamedTuple, Generic[Arguments, Answer]):
+class AdminCommand[Arguments, Answer](NamedTuple):
     """The definition of an admin command: its name, argument type and response type."""
 
     name: str

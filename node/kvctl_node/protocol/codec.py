@@ -26,7 +26,7 @@ decoders that only nodes need are in `peer_frames`.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
@@ -56,7 +56,6 @@ _PEER_VERSION_BYTE = bytes([PEER_PROTOCOL_VERSION])
 _COPY_BELOW_BYTES = 4096
 """Below about this size, copying a frame to strip its version byte is faster than a memoryview."""
 
-_Frame = TypeVar("_Frame")
 _Replies = Annotated[list[ReplyMessage], msgspec.Meta(max_length=MESSAGES_PER_FRAME_MAX)]
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -96,12 +95,12 @@ def decode_expanded_replies(data: bytes) -> list[ClientReply]:
     return replies
 
 
-def decode(
+def decode[Frame](
     version: int,
-    decoder: msgspec.msgpack.Decoder[_Frame],
+    decoder: msgspec.msgpack.Decoder[Frame],
     data: bytes,
     bytes_max: int = FRAME_BYTES_MAX,
-) -> _Frame:
+) -> Frame:
     """Check a frame's size and version, then decode and validate its payload.
 
     Raises `MalformedFrameError`.

@@ -15,22 +15,20 @@ from __future__ import annotations
 
 import math
 from collections.abc import Generator, Iterator, Mapping
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 
-T = TypeVar("T")
-Task = Generator[float, None, T]
+type Task[T] = Generator[float, None, T]
 """A generator that yields the monotonic time at which it wants to resume."""
 
 
-class _Response(Protocol):
+class Response(Protocol):
     @property
     def id(self) -> int: ...
 
 
-A = TypeVar("A", bound=_Response)
 Awaited = tuple[str, int]
 """An expected response, as (node name, request ID)."""
 
@@ -65,7 +63,7 @@ class TaskRunner:
         if now.monotonic_s >= self.next_s:
             self._resume(now)
 
-    def on_response(self, sender: str, message: _Response, now: Instant) -> None:
+    def on_response(self, sender: str, message: Response, now: Instant) -> None:
         """Record a response that the task is waiting for, and ignore any other message.
 
         The task resumes when the last awaited response arrives.
@@ -81,7 +79,9 @@ class TaskRunner:
         self.now = now
         self.next_s = next(self._task, math.inf)
 
-    def request(self, messages: Mapping[str, Any], expected: type[A]) -> Task[dict[str, A]]:
+    def request[A: Response](
+        self, messages: Mapping[str, Any], expected: type[A]
+    ) -> Task[dict[str, A]]:
         """Send each node its message, and return the responses that arrive in time, by node."""
         for node, message in messages.items():
             self._outbox.send(node, message)
@@ -89,7 +89,7 @@ class TaskRunner:
         responses = yield from self.wait_for(awaited, expected)
         return {node: responses[node, id_] for node, id_ in responses}
 
-    def wait_for(
+    def wait_for[A: Response](
         self, awaited: set[Awaited], expected: type[A], *, timeout_s: float | None = None
     ) -> Task[dict[Awaited, A]]:
         """Return the `awaited` responses that arrive within `timeout_s`, or the usual timeout."""

@@ -14,13 +14,12 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from kvctl_node.errors import StorageError
 
 RETRY_S = 0.5
 
-Result = TypeVar("Result")
 
 logger = logging.getLogger("kvctl_node.storage")
 
@@ -40,7 +39,7 @@ class BackgroundJobs:
         self._executor = ThreadPoolExecutor(thread_name_prefix="storage")
         self._stopping = False
 
-    def submit(
+    def submit[Result](
         self, name: str, work: Callable[[], Result], deliver: Callable[[Result], object]
     ) -> None:
         """Run `work` in a background thread, and later pass its result to `deliver`.

@@ -18,7 +18,6 @@ from __future__ import annotations
 import sqlite3
 import struct
 from collections.abc import Iterator
-from typing import TypeVar
 from zlib import crc32
 
 import msgspec
@@ -38,7 +37,6 @@ _OLDEST = f"""SELECT sequence, length(batch) FROM log WHERE sequence <= ?
 LogEntry = tuple[int, bytes, Record | None]
 """A logged write: (partition, key, record). The record is None if the key was dropped."""
 
-Content = TypeVar("Content")
 
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(list[LogEntry])
@@ -147,7 +145,7 @@ def decode_entries(batch: bytes) -> list[LogEntry]:
     return decode_batch(batch, _DECODER)
 
 
-def decode_batch(batch: bytes, decoder: msgspec.msgpack.Decoder[Content]) -> Content:
+def decode_batch[Content](batch: bytes, decoder: msgspec.msgpack.Decoder[Content]) -> Content:
     """Decode the writes of one turn. Raises `CorruptRecordError`."""
     try:
         return decoder.decode(batch)

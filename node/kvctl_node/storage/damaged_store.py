@@ -21,7 +21,7 @@ from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
 from shutil import copyfile
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from kvctl_node.causality.dvvset import compute_digest, decode_object, encode_object, merge_objects
 from kvctl_node.config.node_layout import DATABASE_FILE
@@ -60,7 +60,6 @@ _UNKNOWN_AGE = 0
 
 _Version = tuple[bytes, int, Record | None]
 """A sort key, the age of the source (higher is newer), and the record or a removal marker."""
-Item = TypeVar("Item")
 
 
 class DamagedStore:
@@ -163,7 +162,7 @@ class DamagedStore:
         return self._resources.enter_context(closing(connect_immutable(copy)))
 
 
-def _read_rows(
+def _read_rows[Item](
     database: sqlite3.Connection,
     selection: str,
     decode: Callable[[Sequence[Any]], Item],

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import zmq
 
@@ -60,8 +60,6 @@ from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key
 from tests.support.placing import first_ring
 from tests.support.ports import free_ports
 from tests.support.waiting import DEADLINE_S, attempts
-
-_Request = TypeVar("_Request")
 
 CLUSTER_ID = "c1"
 PARTITIONS = 64
@@ -364,11 +362,11 @@ class ScriptedCluster:
         ring = self.store.ring
         return [self.nodes[name] for name in ring.owners_of(ring.partition_of(key))]
 
-    def received(self, kind: type[_Request]) -> list[_Request]:
+    def received[Request](self, kind: type[Request]) -> list[Request]:
         """Return the requests of type `kind` that any node received."""
         return [request for frame in self.received_frames(kind) for request in frame]
 
-    def received_frames(self, kind: type[_Request]) -> list[list[_Request]]:
+    def received_frames[Request](self, kind: type[Request]) -> list[list[Request]]:
         """Return the received requests of type `kind`, grouped by frame."""
         frames = [frame for node in self.nodes.values() for frame in node.frames]
         return [[request for request in frame if isinstance(request, kind)] for frame in frames]

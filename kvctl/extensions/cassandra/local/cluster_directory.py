@@ -17,7 +17,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -49,8 +48,6 @@ _OWN_ENTRIES = frozenset(
     {"cassandra.json", "network.json", "proxy.json", "proxy.log", "tasks.log"}
     | {".cassandra", "logback-nodetool.xml"}
 )
-
-Document = TypeVar("Document")
 
 
 class JoinMode(StrEnum):
@@ -214,7 +211,7 @@ def lock_cluster(directory: CassandraDirectory, caller: Caller) -> Iterator[Loca
         yield LocalCluster(directory, caller)
 
 
-def read_document(path: Path, kind: type[Document]) -> Document | None:
+def read_document[Document](path: Path, kind: type[Document]) -> Document | None:
     """Decode a JSON file, or return None if it does not exist. Raises `HomeError`."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=kind)

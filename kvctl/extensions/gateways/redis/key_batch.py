@@ -7,14 +7,12 @@ documents their semantics. Inside a transaction or a script, `snapshot` executes
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
 from kvctl.client.results import DataType
 from kvctl_node.errors import StoreError
-
-T_co = TypeVar("T_co", covariant=True)
 
 
 class KeyVersion(Protocol):
@@ -54,34 +52,34 @@ class Incremented(Protocol):
     def total(self) -> int: ...
 
 
-class Completed(Protocol[T_co]):
+class Completed[T](Protocol):
     """A request that has succeeded or failed, such as a `Pending`."""
 
     @property
     def key(self) -> bytes: ...
     @property
     def error(self) -> StoreError | None: ...
-    def result(self) -> T_co:
+    def result(self) -> T:
         """Return the request's result, or raise its error."""
 
 
-class LocalResult(msgspec.Struct, Generic[T_co], frozen=True):
+class LocalResult[T](msgspec.Struct, frozen=True):
     """A `Completed` request that sent nothing to the cluster."""
 
     key: bytes
-    outcome: T_co | StoreError
+    outcome: T | StoreError
 
     @property
     def error(self) -> StoreError | None:
         return self.outcome if isinstance(self.outcome, StoreError) else None
 
-    def result(self) -> T_co:
+    def result(self) -> T:
         if isinstance(self.outcome, StoreError):
             raise self.outcome
         return self.outcome
 
 
-OnDone = Callable[[Completed[T_co]], None]
+type OnDone[T] = Callable[[Completed[T]], None]
 
 
 class KeyBatch(Protocol):

@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Generator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -39,10 +39,9 @@ ReadOutcome = KeyState | StoreError
 Outcome = ReadOutcome | None
 OutcomeCallback = Callable[[Outcome], None]
 
-T = TypeVar("T")
 Step = Callable[..., object]
 """A method of the batch that lacks only the key, `timeout_s` and `on_done`."""
-Procedure = Generator[Step, Any, T]
+type Procedure[T] = Generator[Step, Any, T]
 """A sequence of requests for one key. It can time out between two requests, which is reported as
 "not applied", so it must not leave a command partly applied at that point."""
 
@@ -120,7 +119,7 @@ class KeyScheduler:
         self._batch.check(key, value)
         self._add(key, PUT, w, callback, timeout_s, value, expires_ms)
 
-    def run(
+    def run[T](
         self,
         key: bytes,
         procedure: Procedure[T],

@@ -12,15 +12,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kvctl.client.expiry import latest_expiry
 from kvctl.extensions.gateways.redis.key_batch import KeyBatch, KeyState
 from kvctl.extensions.gateways.redis.key_scheduler import Procedure, Step
 from kvctl.extensions.gateways.redis.resp_encoder import conflict_error, wrong_type_error
 from kvctl_node.errors import ConditionFailedError
-
-T = TypeVar("T")
 
 
 class Entry(NamedTuple):
@@ -76,7 +74,7 @@ def write_step(batch: KeyBatch, entry: Entry, w: int | None, context: str | None
     return partial(batch.put, value=entry.value, expires_ms=entry.expires_ms, w=w, context=context)
 
 
-def read_modify_write(
+def read_modify_write[T](
     batch: KeyBatch,
     r: int | None,
     w: int | None,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from kvctl.client.results import DataType
 from kvctl.extensions.gateways.redis.block import Attempt, AttemptResult, Block, BlockAbortedError
@@ -32,7 +32,6 @@ from kvctl.extensions.gateways.redis.session import RedisSession
 from kvctl_node.causality.crdt import add_checked
 from kvctl_node.errors import ConditionFailedError, StoreError
 
-T = TypeVar("T")
 REPLY_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
@@ -229,7 +228,7 @@ class _MemoryBatch:
         while self._callbacks:
             self._callbacks.popleft()()
 
-    def _complete(self, key: bytes, outcome: T | StoreError, on_done: OnDone[T]) -> None:
+    def _complete[T](self, key: bytes, outcome: T | StoreError, on_done: OnDone[T]) -> None:
         self._callbacks.append(lambda: on_done(LocalResult(key, outcome)))
 
     def _current(self, key: bytes) -> Entry:

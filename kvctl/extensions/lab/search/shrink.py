@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from itertools import groupby
-from typing import TypeVar
 
 from kvctl.extensions.check.shrink import minimize
 from kvctl.extensions.lab.steps.session import Run
@@ -17,8 +16,7 @@ from kvctl.extensions.lab.steps.stepped_cluster import STEP_S
 from kvctl.text.durations import parse_duration
 from kvctl_node.errors import StoreError
 
-AnyRun = TypeVar("AnyRun", bound=Run)
-Goal = Callable[[AnyRun], bool]
+type Goal[AnyRun] = Callable[[AnyRun], bool]
 """A predicate that tests whether a run has reached the goal."""
 _OPTION = re.compile(r"\s(?=--?[a-z])")
 _WAIT = re.compile(r"time (\S+)")
@@ -27,7 +25,7 @@ KEPT_OPTION = "--via"
 """The option that is never removed, because it shows readers which node coordinates a request."""
 
 
-def play_until(run: AnyRun, lines: Sequence[str], goal: Goal[AnyRun]) -> AnyRun | None:
+def play_until[AnyRun: Run](run: AnyRun, lines: Sequence[str], goal: Goal[AnyRun]) -> AnyRun | None:
     """Execute steps until the goal is reached, skipping impossible ones.
 
     Return the run, or None if it never reaches the goal.
@@ -42,7 +40,7 @@ def play_until(run: AnyRun, lines: Sequence[str], goal: Goal[AnyRun]) -> AnyRun 
     return None
 
 
-def shrink_run(run: AnyRun, goal: Goal[AnyRun]) -> AnyRun:
+def shrink_run[AnyRun: Run](run: AnyRun, goal: Goal[AnyRun]) -> AnyRun:
     """Return a run that reaches the same goal with a minimal set of steps and options."""
 
     def replay(lines: Sequence[str]) -> AnyRun | None:

@@ -1,15 +1,14 @@
 """The real asyncio client, with its requests traced like those of `traced_client`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from kvctl.client.async_client import AsyncClient, PendingT
+from kvctl.client.async_client import AsyncClient
 from kvctl.client.async_loop import AsyncRequestLoop
 from kvctl.client.loop_attachment import LoopAttachment
 from kvctl.client.operations import GET, AnyOptions, Operation
+from kvctl.client.request import Pending
 from kvctl.extensions.simulate.adapters.traced_client import (
     RunClient,
     describe_call,
@@ -78,7 +77,7 @@ class TracedAsyncClient(RunClient, AsyncClient):
         track_expiry(actor_of(self._owner), event, options)
         return result
 
-    async def _call(self, build: Callable[[], PendingT]) -> PendingT:
+    async def _call[PendingT: Pending](self, build: Callable[[], PendingT]) -> PendingT:
         def build_and_describe() -> PendingT:
             pending = build()
             event.text = describe_request(pending) or "management request"

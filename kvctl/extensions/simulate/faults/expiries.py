@@ -17,7 +17,7 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kvctl.extensions.simulate.faults.kinds import Expiry
 from kvctl.extensions.simulated_cluster.clock import SimulatedClock
@@ -35,11 +35,10 @@ class Field(NamedTuple):
     name: bytes
 
 
-Name = TypeVar("Name", bytes, Field)
 KeyOrField = bytes | Field
 
 
-class KeyUse(NamedTuple, Generic[Name]):
+class KeyUse[Name: (bytes, Field)](NamedTuple):
     """What one request did to keys, or to fields."""
 
     keys: tuple[Name, ...] = ()
@@ -71,7 +70,7 @@ class Expiries:
         self._leases: dict[int, dict[KeyOrField, None]] = defaultdict(dict)
         self._paused: dict[int, tuple[dict[KeyOrField, float], Signal]] = {}
 
-    def record(self, function: int, use: KeyUse[Name]) -> None:
+    def record[Name: (bytes, Field)](self, function: int, use: KeyUse[Name]) -> None:
         """Note a request that has just been executed."""
         recent = self._recent[function]
         for name, ttl_s in use.written.items():

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from contextlib import AbstractContextManager, ExitStack
-from typing import Any, TypeVar
+from typing import Any
 
 from kvctl.extensions.simulate.faults.outage import Outage
 from kvctl.extensions.simulated_cluster.clock import SimulatedClock
 from kvctl.extensions.simulated_cluster.tasks import Signal, Task, current_task
 
 __tracebackhide__ = True
-
-Value = TypeVar("Value")
 
 
 class Process:
@@ -44,7 +42,7 @@ class Process:
     def has_exited(self) -> bool:
         return all(task.done for task in self.tasks)
 
-    def own(self, key: Hashable, create: Callable[[], Value]) -> Value:
+    def own[Value](self, key: Hashable, create: Callable[[], Value]) -> Value:
         """Return this process's instance of something that the test's process has only one of."""
         if key not in self._own:
             self._own[key] = create()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cassandra import ConsistencyLevel, OperationTimedOut
 from cassandra.cluster import NoHostAvailable, Session
@@ -18,10 +18,8 @@ from kvctl.extensions.targets.cassandra.routing import describe_no_coordinator
 from kvctl.extensions.targets.cassandra.ttl import ttl_until
 from kvctl_node.errors import StoreError, UnavailableError
 
-Statement = TypeVar("Statement")
 
-
-class Writes(NamedTuple, Generic[Statement]):
+class Writes[Statement](NamedTuple):
     """The three ways to write a record, as CQL or as prepared statements."""
 
     insert: Statement
@@ -36,7 +34,7 @@ def write_queries(table: str) -> Writes[str]:
     return Writes(insert, f"{insert} AND TTL ?", delete)
 
 
-def choose_write(
+def choose_write[Statement](
     writes: Writes[Statement],
     key: bytes,
     value: bytes | None,

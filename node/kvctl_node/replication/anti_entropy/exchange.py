@@ -20,13 +20,11 @@ A node whose disk is full still sends its records. That completes an exchange th
 Any other exchange repairs the side that has space, and then ends as `interrupted`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -56,7 +54,7 @@ from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTre
 from kvctl_node.replication.anti_entropy.progress import ExchangeProgress, Speedometer
 from kvctl_node.replication.anti_entropy.repair_batch import REPAIR_BYTES_MAX, RepairBatch
 from kvctl_node.replication.anti_entropy.watermark_adoption import adopt_watermarks
-from kvctl_node.replication.coroutine_task import A, Awaited, Task, TaskRunner
+from kvctl_node.replication.coroutine_task import Awaited, Response, Task, TaskRunner
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD
 from kvctl_node.replication.slow_motion import Throttle
@@ -79,8 +77,6 @@ immediately.
 """
 
 _ALL_LEAVES = (1 << LEAVES_PER_PARTITION) - 1
-T = TypeVar("T")
-Q = TypeVar("Q", MerkleQuery, MerkleKeys, RepairKeys)
 _encode = msgspec.msgpack.Encoder().encode
 
 
@@ -476,7 +472,9 @@ class Exchange:
             yield self._runner.now.monotonic_s + BUILDING_RETRY_S
         raise _EndedEarlyError(self._reason)
 
-    def _request(self, requests: Sequence[Q], expected: type[A]) -> Task[list[A]]:
+    def _request[Q: (MerkleQuery, MerkleKeys, RepairKeys), A: Response](
+        self, requests: Sequence[Q], expected: type[A]
+    ) -> Task[list[A]]:
         """Send rate-limited requests, retrying lost ones, and return the responses in order."""
         peer, rate, runner = self.plan.peer, self._context.rate, self._runner
         responses: dict[int, A] = {}
@@ -530,7 +528,7 @@ class Exchange:
             }
         raise _EndedEarlyError(f"{peer} is not responding")
 
-    def _with_current_records(self, message: Q) -> Q:
+    def _with_current_records[Q: (MerkleQuery, MerkleKeys, RepairKeys)](self, message: Q) -> Q:
         """Read a request's records again, before a new deadline extends their lifetime.
 
         Clock GC and tombstone GC assume that no old version arrives after `message_lifetime_s`.
@@ -551,7 +549,7 @@ def _has_records(response: object) -> bool:
     return isinstance(response, MerkleKeysReply | RepairKeysReply) and bool(response.copies)
 
 
-def _chunks(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def _chunks[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     """Split `items` into consecutive slices of at most `size` items."""
     return (items[start : start + size] for start in range(0, len(items), size))
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import heapq
 import math
 from collections.abc import Iterator
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -19,14 +18,12 @@ DELAYED_BYTES_MAX = 64 * 1024 * 1024
 FRAME_OVERHEAD_BYTES = 256
 """Size charged per frame in addition to its data, which bounds the number of tiny frames."""
 
-Peer = TypeVar("Peer", str, bytes)
-"""The other end of a link: a node's name, or a client's routing ID."""
 
-
-class DelayedFrame(msgspec.Struct, Generic[Peer], frozen=True):
+class DelayedFrame[Peer: (str, bytes)](msgspec.Struct, frozen=True):
     """An encoded frame that is waiting to be sent over a delayed link."""
 
     peer: Peer
+    """The other end of the link: a node's name, or a client's routing ID."""
     data: bytes
     messages: int
 
@@ -36,7 +33,7 @@ class DelayedFrame(msgspec.Struct, Generic[Peer], frozen=True):
         return len(self.data) + FRAME_OVERHEAD_BYTES
 
 
-class LinkDelays(Generic[Peer]):
+class LinkDelays[Peer: (str, bytes)]:
     """The queue of frames that this node is delaying. Times are monotonic seconds."""
 
     def __init__(self, bytes_max: int = DELAYED_BYTES_MAX) -> None:

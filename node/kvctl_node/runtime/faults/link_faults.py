@@ -19,13 +19,11 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum, auto
-from typing import Generic, TypeVar
 
 import msgspec
 
 from kvctl_node.protocol.link_fault import CLIENT, MESSAGE_KINDS, Link, LinkFault
 
-Message = TypeVar("Message")
 Claim = Callable[[LinkFault], bool]
 """Counts one message across the cluster, and returns whether it is among a fault's first N."""
 
@@ -114,7 +112,7 @@ class StreamFaults:
         return sum(_sample_delay_ms(active.fault, self._rng) for active in self._faults) / 1000
 
 
-class DeliveryPlan(Generic[Message]):
+class DeliveryPlan[Message]:
     """One turn's messages to one peer, split into immediate, delayed and lost."""
 
     def __init__(self) -> None:
@@ -184,7 +182,9 @@ class LinkFaults:
         }
         return sorted(cut)
 
-    def plan_delivery(self, peer: str, messages: Sequence[Message]) -> DeliveryPlan[Message] | None:
+    def plan_delivery[Message](
+        self, peer: str, messages: Sequence[Message]
+    ) -> DeliveryPlan[Message] | None:
         """Apply faults to messages for a peer. Return None if the link has no faults."""
         faults = self._outgoing.get(peer)
         if faults is None:

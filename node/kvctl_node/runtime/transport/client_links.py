@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypeVar
 
 from kvctl_node.config import LimitsConfig
 from kvctl_node.ports import Clock
@@ -33,7 +32,6 @@ MANAGEMENT_MESSAGES = (
     *(wire.ClientDescribe, wire.ClientStatus, wire.ClientSetQuorum, wire.ClientAdmin),
     *(wire.Description, wire.StatusDone, wire.QuorumSet, wire.AdminDone),
 )
-_Message = TypeVar("_Message")
 _REMEMBERED_MAX = 256
 
 
@@ -108,19 +106,19 @@ class ClientLinks:
         if not self._faults.to_client.has_hidden:
             yield from self.delayed_replies
 
-    def _apply(
-        self, faults: StreamFaults, client: bytes, messages: list[_Message]
-    ) -> tuple[list[_Message], dict[float, list[_Message]]]:
+    def _apply[Message](
+        self, faults: StreamFaults, client: bytes, messages: list[Message]
+    ) -> tuple[list[Message], dict[float, list[Message]]]:
         """Return the messages that pass now, and those to delay by the time when they are due."""
         if not faults or client.startswith(wire.EXEMPT_ID_PREFIX):
             return messages, {}
-        immediate: list[_Message] = [
+        immediate: list[Message] = [
             message for message in messages if isinstance(message, MANAGEMENT_MESSAGES)
         ]
-        affected: list[_Message] = [
+        affected: list[Message] = [
             message for message in messages if not isinstance(message, MANAGEMENT_MESSAGES)
         ]
-        delayed: dict[float, list[_Message]] = {}
+        delayed: dict[float, list[Message]] = {}
         is_counted = [not self._is_probe(client, message) for message in affected]
         now_s, common = self._clock.now().monotonic_s, faults.apply(sum(is_counted))
         for index, message in enumerate(affected):

@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 import zmq
@@ -36,9 +36,6 @@ _NOBLOCK, _POLLIN, _EVENTS = int(zmq.NOBLOCK), int(zmq.POLLIN), int(zmq.EVENTS)
 _WITHOUT_COPY: Final = False
 
 logger = logging.getLogger(__name__)
-
-_Decoded = TypeVar("_Decoded")
-_Message = TypeVar("_Message")
 
 
 class TrafficCounters:
@@ -67,7 +64,7 @@ class TrafficCounters:
         return msgspec.convert(self, TrafficSnapshot, from_attributes=True)
 
 
-class Inbox(Generic[_Decoded]):
+class Inbox[Decoded]:
     """Reader of the incoming frames of one ROUTER socket."""
 
     def __init__(
@@ -75,7 +72,7 @@ class Inbox(Generic[_Decoded]):
         socket: zmq.Socket[bytes],
         poll: SocketPoll,
         traffic: TrafficCounters,
-        decode: Callable[[bytes, zmq.Frame], tuple[_Decoded, int]],
+        decode: Callable[[bytes, zmq.Frame], tuple[Decoded, int]],
     ) -> None:
         """Create a reader for `socket`.
 
@@ -89,10 +86,10 @@ class Inbox(Generic[_Decoded]):
         self._rounds = (None,) * FRAMES_PER_TURN_MAX
         """Preallocated loop counter, because creating a `range` costs more than one iteration."""
 
-    def read_frames(self) -> list[_Decoded]:
+    def read_frames(self) -> list[Decoded]:
         """Return the valid frames that are waiting. Call this when the descriptor is readable."""
         receive, traffic = self._receive, self._traffic
-        frames: list[_Decoded] = []
+        frames: list[Decoded] = []
         stop_at = traffic.bytes_in + BYTES_PER_TURN_MAX
         for _ in self._rounds:
             try:
@@ -127,12 +124,12 @@ class Inbox(Generic[_Decoded]):
         return MalformedFrameError("multipart", "multipart messages are not supported")
 
 
-def split_into_frames(
-    messages: list[_Message],
-    make_frame: Callable[[list[_Message]], PeerFrame | list[ReplyMessage]],
+def split_into_frames[Message](
+    messages: list[Message],
+    make_frame: Callable[[list[Message]], PeerFrame | list[ReplyMessage]],
     limits: LimitsConfig,
     traffic: TrafficCounters,
-) -> list[tuple[list[_Message], bytes]]:
+) -> list[tuple[list[Message], bytes]]:
     """Encode messages as one frame, or split them in half recursively until each frame fits.
 
     Returns (messages, encoded frame) pairs. The target size is half of `frame_bytes_max`, but a

@@ -1,7 +1,5 @@
 """The migration runner, which upgrades a stopped node's directory to the current data format."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable, Sequence
@@ -196,7 +194,9 @@ class _Migration:
         update_manifest(self._database, added, replaced)
         self._tables.replace(added, replaced)
 
-    def _migrate_record(self, record: v4.RecordOrHint) -> v4.RecordOrHint:
+    def _migrate_record[RecordOrHint: (Record, LegacyHint)](
+        self, record: RecordOrHint
+    ) -> RecordOrHint:
         return v4.migrate_record(record) if self._is_v4 else record
 
     def _replay_log(self) -> HintChanges:

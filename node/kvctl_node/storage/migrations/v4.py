@@ -18,7 +18,6 @@ import sqlite3
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from typing import TypeVar
 from zlib import crc32
 
 import msgspec
@@ -39,7 +38,6 @@ SOURCE_FORMAT = 4
 
 _UNKNOWN_BASIS = 1
 _OLD_SIBLING_FIELDS = 6
-RecordOrHint = TypeVar("RecordOrHint", Record, LegacyHint)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
@@ -119,7 +117,7 @@ def is_old_record(record: Record) -> bool:
     return len(sibling) == _OLD_SIBLING_FIELDS
 
 
-def migrate_record(record: RecordOrHint) -> RecordOrHint:
+def migrate_record[RecordOrHint: (Record, LegacyHint)](record: RecordOrHint) -> RecordOrHint:
     """Convert a record or hint to format 5."""
     content = _add_bases(record.content)
     recent = record.recent and _add_attempts(record.recent)
