@@ -4,8 +4,6 @@
 other work to the engine. It opens the engine for each call, so it holds no connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import replace
@@ -338,7 +336,7 @@ class Cluster:
         self._track(client)
         return client
 
-    def async_client(self, **options: Any) -> AsyncClient:
+    def async_client(self, **options: Any) -> "AsyncClient":
         """Create a client as `client` does, but with `kvctl.connect_async`."""
         check_client_options(f"{type(self).__name__}.async_client", options)
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
@@ -347,11 +345,11 @@ class Cluster:
         return client
 
     @property
-    def clients(self) -> tuple[KeyValueClient | AsyncClient, ...]:
+    def clients(self) -> "tuple[KeyValueClient | AsyncClient, ...]":
         """The clients created by `client` or `async_client` that are still open."""
         return tuple(client for client in self._clients if not client.closed)
 
-    def _track(self, client: KeyValueClient | AsyncClient) -> None:
+    def _track(self, client: "KeyValueClient | AsyncClient") -> None:
         """Remember a new client, and forget the old clients that are closed.
 
         Recent clients are kept even if they are closed, for pytest's failure reports.
@@ -891,7 +889,7 @@ class Cluster:
         demand: str = "",
         out: Path | str | None = None,
         linearizable: bool = False,
-    ) -> Verdict:
+    ) -> "Verdict":
         """Run a workload while injecting faults and check the history, as `kvctl check -c` does.
 
         A violated guarantee is reported in the verdict, not raised.

@@ -6,8 +6,6 @@ same turn of the request loop share a frame, and are held back for more while th
 loop of fixed depth that applies backpressure to its caller. `Batch` documents the semantics.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from numbers import Real
@@ -289,7 +287,7 @@ class Batch(ReadWriteBatch):
     def restore(
         self,
         key: str | bytes,
-        kept: BackupObject,
+        kept: "BackupObject",
         *,
         context: str,
         w: Quorum | None = None,

@@ -8,8 +8,6 @@ A client reads its cluster's `cluster.json` and CURVE keys, and opens its first 
 request. It has no lock, and its sockets must stay in the thread that uses them.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -264,7 +262,7 @@ class BaseClient(GuardedClient):
         keys_only: bool,
         conflicts_only: bool,
         complete: bool,
-    ) -> Callable[[PageQuery], PendingPage]:
+    ) -> "Callable[[PageQuery], PendingPage]":
         """Validate a scan's arguments, and return a function that builds its page requests."""
         if limit is not None:
             check_count(limit, "`limit`")
@@ -392,7 +390,7 @@ class Client(BaseClient, KeyValueClient):
         limit: int | None = None,
         r: Quorum | None = None,
         via: str | None = None,
-        gaps: ScanGaps | None = None,
+        gaps: "ScanGaps | None" = None,
         complete: bool = False,
     ) -> Iterator[GetResult]:
         """Iterate over the keys that start with `prefix`, in ring order rather than key order.
@@ -446,7 +444,7 @@ class Client(BaseClient, KeyValueClient):
         collect: bool = False,
         on_done: Callable[[Pending], None] | None = None,
         raise_errors: bool = True,
-    ) -> Batch:
+    ) -> "Batch":
         """Create a `Batch`, which keeps many requests in flight for higher throughput.
 
         The call first waits for the cluster's topology, so that requests can go directly to their

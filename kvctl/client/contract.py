@@ -4,8 +4,6 @@ Each single-key method is written here once, and passes its arguments to `_run`.
 implements only `_run`, and `AsyncClient` wraps the same methods around an awaitable `_run`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Self, Unpack
@@ -203,7 +201,7 @@ class KeyValueClient(GuardedClient, ABC):
         limit: int | None = None,
         r: Quorum | None = None,
         via: str | None = None,
-        gaps: ScanGaps | None = None,
+        gaps: "ScanGaps | None" = None,
     ) -> Iterator[GetResult]:
         """Iterate over the keys that start with `prefix`."""
 
@@ -213,9 +211,9 @@ class KeyValueClient(GuardedClient, ABC):
         in_flight: int | None = None,
         *,
         ordered: bool = False,
-        on_done: OnWrite | None = None,
+        on_done: "OnWrite | None" = None,
         raise_errors: bool = True,
-    ) -> WriteBatch:
+    ) -> "WriteBatch":
         """Create a batch, which keeps many writes in flight."""
 
     @property

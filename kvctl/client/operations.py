@@ -8,10 +8,9 @@ travels unchanged to the engine's client, which validates it and encodes it.
 An option's default is None, or False for a flag, unless its `Operation` specifies another.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
+from annotationlib import get_annotations
 from collections.abc import Callable, Mapping, Sequence
 from numbers import Integral
 from typing import Any, TypedDict
@@ -203,16 +202,16 @@ class Operation:
         self._docs = "".join(
             (group.__doc__ or "").partition("Args:")[2].rstrip() for group in groups
         )
-        inherited = [*(group.__annotations__ for group in groups[1:]), {}]
+        fields = [get_annotations(group) for group in groups]
         self._types = {
-            option: annotation.__forward_arg__
-            for group, base in zip(groups, inherited, strict=True)
-            for option, annotation in group.__annotations__.items()
+            option: annotation
+            for group, base in zip(fields, [*fields[1:], {}], strict=True)
+            for option, annotation in group.items()
             if option not in base
         }
         self.defaults: dict[str, object] = {
-            option: defaults.get(option, False if text == "bool" else None)
-            for option, text in self._types.items()
+            option: defaults.get(option, False if annotation is bool else None)
+            for option, annotation in self._types.items()
         }
         """The default value of each option."""
         self._names = frozenset(self.defaults)

@@ -4,8 +4,6 @@ Any node can serve any request, so the topology only saves a network hop. A stal
 request to be forwarded, and an overwrite to be rejected once before that (`dispatch`).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl_node.config import QuorumConfig
@@ -20,7 +18,7 @@ class ClusterMap(NamedTuple):
 
     cluster_id: str
     name: str
-    ring: PartitionMap
+    ring: "PartitionMap"
     """The assignment of token ranges to replicas."""
     quorum: QuorumConfig
     """The reporting node's replication factor (N) and its default R, W and quorum mode."""

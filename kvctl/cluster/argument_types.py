@@ -5,15 +5,14 @@ from deep inside kvctl. The checks are as lenient as Python itself: any value is
 integer is a valid float, any collection is a valid sequence, and a string is a valid path.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
+from annotationlib import Format
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache, wraps
 from numbers import Integral, Real
 from pathlib import Path
-from types import NoneType, SimpleNamespace, UnionType
+from types import NoneType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from kvctl_node.errors import InvalidRequestError
@@ -73,16 +72,16 @@ def with_checked_arguments[**Arguments, Result](
 
 @cache
 def _signature(method: Callable[..., Any]) -> inspect.Signature:
-    """Return a method's signature with evaluated annotations."""
-    signature = inspect.signature(method)
-    parameters = []
-    for name, parameter in signature.parameters.items():
-        annotated = SimpleNamespace(__annotations__={name: method.__annotations__.get(name, Any)})
-        try:
-            annotation = get_type_hints(annotated, method.__globals__)[name]
-        except NameError:  # The type is imported only for type checkers.
-            annotation = Any
-        parameters.append(parameter.replace(annotation=annotation))
+    """Return a method's signature with evaluated annotations.
+
+    A type that is imported only for type checkers stays a `ForwardRef`, which any value fits.
+    """
+    signature = inspect.signature(method, annotation_format=Format.FORWARDREF)
+    hints = get_type_hints(method, format=Format.FORWARDREF)
+    parameters = [
+        parameter.replace(annotation=hints.get(name, Any))
+        for name, parameter in signature.parameters.items()
+    ]
     return signature.replace(parameters=parameters)
 
 
@@ -129,7 +128,7 @@ def check_type(value: object, annotation: object, subject: str, hint: str = "") 
 
 
 def _alternatives(annotation: object) -> tuple[object, ...]:
-    return get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
+    return get_args(annotation) if get_origin(annotation) is Union else (annotation,)
 
 
 def _fits(value: object, annotation: object) -> bool:

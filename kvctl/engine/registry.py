@@ -4,8 +4,6 @@ Engines are listed by import path, because they depend on this package, and so t
 imports only the engine that it uses.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from importlib import import_module
@@ -92,7 +90,7 @@ def connect(
     level: str | None = None,
     remember: int = 0,
     allow_stale: bool | None = None,
-) -> KeyValueClient:
+) -> "KeyValueClient":
     """Create a client for a cluster. No connection is made until the first request.
 
     On the built-in engine, the result is a `Client`. On Cassandra, it has `get`, `put`, `delete`,
@@ -147,7 +145,7 @@ def connect_async(
     level: str | None = None,
     remember: int = 0,
     allow_stale: bool | None = None,
-) -> AsyncClient:
+) -> "AsyncClient":
     """Create an asyncio client for a cluster.
 
     The arguments and errors are those of `connect`. No connection is made until the first request,

@@ -5,12 +5,9 @@
 change, and needs an upgrade step in the changelog.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import pkgutil
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
@@ -166,14 +163,6 @@ def _functions(cls) -> dict:
         if inspect.isfunction(function):
             found[name] = function
     return found
-
-
-def _type_names(annotation) -> list[str]:
-    """Return the capitalized names in an annotation.
-
-    Since Python 3.14, the text of a `ForwardRef` also names the class in which it appears.
-    """
-    return re.findall(r"[A-Z]\w+", str(getattr(annotation, "__forward_arg__", annotation)))
 
 
 def _describe(name: str, value) -> Iterator[str]:

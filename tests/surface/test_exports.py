@@ -1,12 +1,12 @@
 """Tests that `kvctl` exports the types of its documented members and loads each one lazily."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect
+import re
 import subprocess
 import sys
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -14,13 +14,7 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from tests.surface.public_surface import (
-    _attributes,
-    _functions,
-    _is_ours,
-    _own_classes,
-    _type_names,
-)
+from tests.surface.public_surface import _attributes, _functions, _is_ours, _own_classes
 
 pytestmark = pytest.mark.slow
 
@@ -47,13 +41,14 @@ def mentioned_types(value) -> Iterator[type]:
     if inspect.isclass(value):
         public = set(_attributes(value))
         for base in _own_classes(value):
-            fields = inspect.get_annotations(base)
+            fields = get_annotations(base, format=Format.STRING)
             annotations += [(base, fields[name]) for name in public & fields.keys()]
         functions = list(_functions(value).values())
     for function in functions:
-        annotations += [(function, text) for text in inspect.get_annotations(function).values()]
+        texts = get_annotations(function, format=Format.STRING).values()
+        annotations += [(function, text) for text in texts]
     for holder, annotation in annotations:
-        for word in _type_names(annotation):
+        for word in re.findall(r"[A-Z]\w+", annotation):
             found = namespace(holder.__module__).get(word)
             if inspect.isclass(found) and _is_ours(found):
                 yield found

@@ -33,8 +33,6 @@ pytest loads every installed plugin in every project, so the rest of kvctl is no
 fixture is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -194,7 +192,7 @@ def pytest_runtest_makereport(
 
 
 @pytest.fixture
-def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[..., Cluster]]:
+def kvctl_cluster_factory(request: pytest.FixtureRequest) -> "Iterator[Callable[..., Cluster]]":
     """Return a function that starts a cluster, such as `factory(nodes=5, mode="strict")`.
 
     The function creates a `kvctl.Cluster` from its arguments, calls `start_all` and returns the
@@ -204,7 +202,7 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
     request.config.stash[RUNNING]["kvctl_cluster_factory"] = started
     with ExitStack() as running:
 
-        def start(*args: Any, **arguments: Any) -> Cluster:
+        def start(*args: Any, **arguments: Any) -> "Cluster":
             arguments = options.with_common_options(request.config, arguments)
             started.append(running.enter_context(kvctl.Cluster(*args, **arguments)))
             request.config.stash[USES].selection.select(started[-1])
@@ -215,7 +213,7 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
 
 
 @pytest.fixture
-def kvctl_cluster(kvctl_cluster_factory: Callable[..., Cluster]) -> Cluster:
+def kvctl_cluster(kvctl_cluster_factory: "Callable[..., Cluster]") -> "Cluster":
     """Start a dedicated three-node `kvctl.Cluster` for this test, and remove it afterward."""
     return kvctl_cluster_factory(nodes=3)
 
@@ -298,7 +296,7 @@ def _cluster_fixture_of(fixture: pytest.FixtureDef[Any]) -> str | None:
 
 
 @pytest.fixture
-def kvctl_check(tmp_path: Path, request: pytest.FixtureRequest) -> Callable[..., Verdict]:
+def kvctl_check(tmp_path: "Path", request: pytest.FixtureRequest) -> "Callable[..., Verdict]":
     """Return a function that runs `kvctl check`, such as `kvctl_check("set", time="20s")`.
 
     The function returns the `Verdict`. If the verdict is not valid, it fails the test with a

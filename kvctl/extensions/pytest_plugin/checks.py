@@ -1,7 +1,5 @@
 """The implementation of the `kvctl_check` fixture, which runs `kvctl check` inside a test."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from pathlib import Path
@@ -29,7 +27,7 @@ def make_check_function(
         time: str = "10s",
         seed: int = 0,
         demand: str = "",
-        cluster: Cluster | None = None,
+        cluster: "Cluster | None" = None,
         linearizable: bool = False,
         **options: Any,
     ) -> Verdict:

@@ -10,8 +10,6 @@ Options that are not passed to the factory come from the command line (`--kvctl-
 ini file (`kvctl_nodes = 5`), then the defaults of `kvctl.Cluster`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
@@ -42,7 +40,7 @@ NAMED_CLUSTERS: dict[Callable[..., object], str] = {}
 """Maps each fixture function that looks for a cluster in `KVCTL_HOME` to that cluster's name."""
 
 
-def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Cluster]]:
+def kvctl_proc(**options: Any) -> "Callable[[pytest.FixtureRequest], Iterator[Cluster]]":
     """Create a session fixture for a cluster that all tests share (one per pytest-xdist worker).
 
     Args:
@@ -54,7 +52,7 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
         module or in `conftest.py`.
     """
 
-    def shared_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    def shared_cluster(request: pytest.FixtureRequest) -> "Iterator[Cluster]":
         """Return the session's shared `kvctl.Cluster`, which is reset before each test.
 
         The reset erases all data and faults, and restores the members, settings and gateways. While
@@ -83,7 +81,7 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
     return pytest.fixture(scope="session")(shared_cluster)
 
 
-def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[KeyValueClient]]:
+def kvctl_client(proc: str) -> "Callable[[pytest.FixtureRequest], Iterator[KeyValueClient]]":
     """Create a function-scoped fixture for a `Client` of a shared cluster.
 
     The fixture first heals all faults, starts all nodes and erases all data. It closes the client
@@ -93,7 +91,7 @@ def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[KeyVal
         proc: The name of a cluster fixture that `kvctl_proc` created.
     """
 
-    def fresh_client(request: pytest.FixtureRequest) -> Iterator[KeyValueClient]:
+    def fresh_client(request: pytest.FixtureRequest) -> "Iterator[KeyValueClient]":
         """Return a `kvctl.Client` for the shared cluster, which is reset to a healthy, empty state.
 
         The client is closed after the test.
@@ -105,7 +103,7 @@ def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[KeyVal
     return pytest.fixture(fresh_client)
 
 
-def kvctl_async_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[AsyncClient]]:
+def kvctl_async_client(proc: str) -> "Callable[[pytest.FixtureRequest], Iterator[AsyncClient]]":
     """Create a function-scoped fixture for an asyncio client of a shared cluster.
 
     The fixture resets the cluster as `kvctl_client` does. It is an ordinary fixture, so it works
@@ -118,7 +116,7 @@ def kvctl_async_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[
         A fixture that provides an `AsyncClient`, and closes it after the test.
     """
 
-    def fresh_async_client(request: pytest.FixtureRequest) -> Iterator[AsyncClient]:
+    def fresh_async_client(request: pytest.FixtureRequest) -> "Iterator[AsyncClient]":
         """Return a `kvctl.AsyncClient` for the shared cluster, which is reset first.
 
         The client is closed after the test.
@@ -131,7 +129,7 @@ def kvctl_async_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[
 
 
 @contextmanager
-def _fresh_cluster(request: pytest.FixtureRequest, proc: str) -> Iterator[Cluster]:
+def _fresh_cluster(request: pytest.FixtureRequest, proc: str) -> "Iterator[Cluster]":
     """Reset the cluster of fixture `proc`, and provide it to a client fixture."""
     cluster: Cluster = request.getfixturevalue(proc)
     request.config.stash[SHARED].renew(cluster)

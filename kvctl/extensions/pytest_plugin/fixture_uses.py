@@ -5,8 +5,6 @@ value of a wider-scoped fixture. To see those uses, this module wraps the `execu
 such fixture that provides a cluster, or that obtained one while it was being set up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
@@ -54,13 +52,13 @@ class FixtureUses:
             self._setting_up.pop()
 
     def provide(
-        self, fixture: pytest.FixtureDef[Any], request: pytest.FixtureRequest, cluster: Cluster
+        self, fixture: pytest.FixtureDef[Any], request: pytest.FixtureRequest, cluster: "Cluster"
     ) -> None:
         """Record that `fixture` has just been set up, and that its value is `cluster`."""
         self._hold(fixture, request, cluster, fixture.argname)
         self._use(cluster, fixture.argname)
 
-    def _use(self, cluster: Cluster, name: str) -> None:
+    def _use(self, cluster: "Cluster", name: str) -> None:
         from kvctl.client.clock import monotonic  # noqa: PLC0415 - loads the client
 
         self.clusters.setdefault(cluster, name)
@@ -82,7 +80,7 @@ class FixtureUses:
         self,
         fixture: pytest.FixtureDef[Any],
         request: pytest.FixtureRequest,
-        cluster: Cluster,
+        cluster: "Cluster",
         name: str,
     ) -> None:
         """Make each later use of the fixture's cached value count as a use of `cluster`."""

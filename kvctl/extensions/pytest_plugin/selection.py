@@ -1,7 +1,5 @@
 """The selection of a test's cluster, so that the application never reaches the everyday one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -40,7 +38,7 @@ class Selection:
             guarded.discard(fixture_guard.selection_in(os.environ))
         self._guard.setenv(fixture_guard.GUARD_VARIABLE, fixture_guard.encode_guard(guarded))
 
-    def select(self, cluster: Cluster) -> None:
+    def select(self, cluster: "Cluster") -> None:
         """Point the variables at `cluster`, unless the test has already obtained another."""
         if "KVCTL_HOME" not in self._selected:
             self._set({"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name})

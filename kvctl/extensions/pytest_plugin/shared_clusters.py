@@ -1,7 +1,5 @@
 """The tracker that decides when a shared cluster is reset, and to which baseline."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -34,7 +32,7 @@ class _Usage:
     """Whether a function-scoped fixture of this test may have configured the cluster."""
 
     @property
-    def baseline(self) -> Baseline | None:
+    def baseline(self) -> "Baseline | None":
         return next(reversed(self.baselines.values()), None)
 
 
@@ -48,18 +46,18 @@ class SharedClusters:
     The methods raise the same errors as `Cluster.reset`.
     """
 
-    def __init__(self, running: dict[str, list[Cluster]]) -> None:
+    def __init__(self, running: "dict[str, list[Cluster]]") -> None:
         """Track the clusters in `running`, the mapping that is stashed under `RUNNING`."""
         self._running = running
         self._usage: dict[Cluster, _Usage] = {}
         self.is_in_body = False
         """Whether the current test's declared fixtures have been set up."""
 
-    def add(self, cluster: Cluster, *, is_empty: bool = False) -> None:
+    def add(self, cluster: "Cluster", *, is_empty: bool = False) -> None:
         """Track a cluster that has just started."""
         self._usage[cluster] = _Usage(is_new=True, is_fresh=is_empty, is_erased=is_empty)
 
-    def obtain(self, cluster: Cluster, borrowers: Sequence[pytest.FixtureRequest]) -> None:
+    def obtain(self, cluster: "Cluster", borrowers: Sequence[pytest.FixtureRequest]) -> None:
         """Prepare a cluster that was obtained while the `borrowers` were being set up."""
         if (usage := self._usage.get(cluster)) is None:
             return
@@ -77,7 +75,7 @@ class SharedClusters:
         for cluster in self._clusters_for(fixtures):
             self.prepare(cluster)
 
-    def prepare(self, cluster: Cluster) -> None:
+    def prepare(self, cluster: "Cluster") -> None:
         """Reset a cluster once per test, or only undo the tests' faults if it is pinned."""
         usage = self._usage.setdefault(cluster, _Usage())
         if usage.is_prepared:
@@ -88,7 +86,7 @@ class SharedClusters:
             usage.baseline.undo_faults(cluster)
         usage.is_prepared, usage.is_fresh = True, not usage.pins
 
-    def renew(self, cluster: Cluster) -> None:
+    def renew(self, cluster: "Cluster") -> None:
         """Reset the cluster for a client fixture, even if it is pinned, unless it is fresh.
 
         A client that the test's body requests must not undo the test's earlier steps.
@@ -98,7 +96,7 @@ class SharedClusters:
             self._reset(cluster)
         usage.is_prepared, usage.is_fresh, usage.keeps_config = True, False, True
 
-    def _reset(self, cluster: Cluster) -> None:
+    def _reset(self, cluster: "Cluster") -> None:
         usage = self._usage[cluster]
         if usage.baseline is None or usage.keeps_config:
             cluster.reset()
@@ -106,7 +104,7 @@ class SharedClusters:
             usage.baseline.reset(cluster)
         usage.is_erased = True
 
-    def keep_gateways(self, cluster: Cluster) -> None:
+    def keep_gateways(self, cluster: "Cluster") -> None:
         """Add the gateways that `kvctl_env` has started to the baselines of a shared cluster."""
         baselines = self._usage.get(cluster, _Usage()).baselines
         for owner, baseline in baselines.items():
@@ -117,7 +115,7 @@ class SharedClusters:
         for cluster in self._clusters_for(fixtures):
             self._lend(cluster, request)
 
-    def _lend(self, cluster: Cluster, request: pytest.FixtureRequest) -> None:
+    def _lend(self, cluster: "Cluster", request: pytest.FixtureRequest) -> None:
         """Record that the fixture that is being set up for `request` may modify `cluster`."""
         usage = self._usage[cluster]
         usage.is_fresh = False
@@ -141,6 +139,6 @@ class SharedClusters:
                     usage.baselines[request] = baseline
                     request.addfinalizer(partial(usage.baselines.pop, request))
 
-    def _clusters_for(self, fixtures: Sequence[str]) -> list[Cluster]:
+    def _clusters_for(self, fixtures: Sequence[str]) -> "list[Cluster]":
         clusters = (cluster for name in fixtures for cluster in self._running.get(name, ()))
         return [cluster for cluster in clusters if cluster in self._usage]

@@ -1,14 +1,14 @@
 """Tests for `AsyncClient` on scripted nodes: parity with `Client`, concurrency, cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys
 import threading
+from annotationlib import Format
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -42,10 +42,11 @@ def test_both_clients_have_the_same_signatures() -> None:
         (getattr(Client, name), getattr(AsyncClient, name))
         for name in public_names(Client) - {"batch"}
     ]
+    signature = partial(inspect.signature, annotation_format=Format.STRING)
     for blocking, awaitable in pairs:
         if callable(blocking):
-            expected = inspect.signature(blocking).parameters
-            assert inspect.signature(awaitable).parameters == expected, blocking
+            expected = signature(blocking).parameters
+            assert signature(awaitable).parameters == expected, blocking
 
 
 def test_every_method_works_across_event_loops(client: AsyncClient) -> None:

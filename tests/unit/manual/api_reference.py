@@ -5,8 +5,6 @@ fact once: a method refers to the first one that describes an argument or an err
 words, and a type refers to its base class or to the page that already describes its fields.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -23,6 +21,7 @@ from tests.unit.manual.docstrings import (
     own_members,
     parse,
     signature,
+    source_types,
 )
 
 PUBLIC_MODULES = ("kvctl", "kvctl.client", "kvctl.extensions.check")
@@ -192,10 +191,10 @@ def _main_section(path: str, value, described: Described) -> Iterator[str]:
 def _function(title: str, member: Member, described: Described) -> Iterator[str]:
     """Render a function, referring to what is already `described` and recording the rest."""
     docstring, owner = parse(member.text), title.partition(".")[0]
-    parameters = inspect.signature(member.function).parameters
+    types = source_types(member.function)
     arguments, sources = [], {}
     for name, text in docstring.arguments:
-        first = described.setdefault((name, text, parameters[name.lstrip("*")].annotation), title)
+        first = described.setdefault((name, text, types[name.lstrip("*")]), title)
         if first == title:
             arguments.append((name, text))
         else:

@@ -1,15 +1,14 @@
 """Reads the signatures, docstrings and members that the API reference is built from."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re
 import textwrap
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Collection, Iterable
 from functools import cached_property
 from itertools import pairwise
-from typing import NamedTuple
+from typing import NamedTuple, Unpack, get_args, get_origin
 
 from kvctl.schemas.base import class_definition
 
@@ -88,7 +87,8 @@ def signature(
     With `expand_options`, the fields of `**options: Unpack[...]` are listed as keyword arguments.
     """
     declared = inspect.signature(function)
-    in_source = inspect.unwrap(function).__annotations__
+    in_source = get_annotations(function, format=Format.STRING)
+    types = source_types(function)
     parameters = []
     for item in declared.parameters.values():
         if item.name in ("self", "cls"):
@@ -98,8 +98,8 @@ def signature(
             break
         if item.kind is item.KEYWORD_ONLY and not any(text[0] == "*" for text in parameters):
             parameters.append("*")
-        parameters.append(_parameter(item, typed=item.name not in untyped))
-    result = "" if function.__name__ == "__init__" else f"-> {declared.return_annotation}"
+        parameters.append(_parameter(item, None if item.name in untyped else types[item.name]))
+    result = "" if function.__name__ == "__init__" else f"-> {types['return']}"
     prefix = "async " if inspect.iscoroutinefunction(function) else ""
     # Lines break only between parameters, and before the return type.
     call = f"{prefix}{name}(" + ",\n".join(parameters) + ")"
@@ -115,15 +115,24 @@ def signature(
     return "\n".join(lines).replace("\0", " ")
 
 
-def _parameter(item: inspect.Parameter, *, typed: bool) -> str:
+def source_types(function: Callable) -> dict[str, str]:
+    """Return the annotations of a function and of its `Unpack` options, as they were written."""
+    types = get_annotations(function, format=Format.STRING)
+    unpacked = get_annotations(function).get("options")
+    if get_origin(unpacked) is Unpack:
+        types |= get_annotations(get_args(unpacked)[0], format=Format.STRING)
+    return types
+
+
+def _parameter(item: inspect.Parameter, annotation: str | None) -> str:
     text = str(item.replace(annotation=item.empty, default=item.empty))
-    if typed:
-        text += f": {item.annotation}"
+    if annotation:
+        text += f": {annotation}"
     if item.default is item.empty:
         return text
     kind = type(item.default)
     default = repr(item.default) if kind.__module__ == "builtins" else f"{kind.__name__}()"
-    return f"{text} = {default}" if typed else f"{text}={default}"
+    return f"{text} = {default}" if annotation else f"{text}={default}"
 
 
 def code_list(names: Iterable[str]) -> str:

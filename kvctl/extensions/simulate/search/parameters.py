@@ -1,13 +1,17 @@
 """Which functions of `sim.run` are passed a kvctl client."""
 
-from __future__ import annotations
-
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from functools import partial
 from inspect import Parameter
 
 from kvctl.extensions.simulate.timeline.locations import is_redis_client
+
+
+def signature_of(function: Callable[..., object]) -> inspect.Signature:
+    """Return the signature of a user's function, whose annotations may name undefined types."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def expects_client(function: Callable[..., object], *, has_redis: bool) -> bool:
@@ -16,9 +20,9 @@ def expects_client(function: Callable[..., object], *, has_redis: bool) -> bool:
     if is_redis_client(getattr(target, "__module__", None) or ""):
         return False
     try:
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         (name,) = signature.bind_partial(None).arguments
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     parameter = signature.parameters[name]
     if parameter.kind is Parameter.VAR_POSITIONAL and isinstance(function, partial):
@@ -36,7 +40,7 @@ def expects_client(function: Callable[..., object], *, has_redis: bool) -> bool:
 
 def _is_wrapper(function: Callable[..., object]) -> bool:
     """Return whether a function may forward `*args` to one whose parameters are unknown."""
-    first, *others = inspect.signature(function).parameters.values()
+    first, *others = signature_of(function).parameters.values()
     return first.kind is Parameter.VAR_POSITIONAL and (
         first.name == "args" or any(other.kind is Parameter.VAR_KEYWORD for other in others)
     )

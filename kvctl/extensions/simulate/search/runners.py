@@ -1,8 +1,5 @@
 """Integration with pytest and unittest: a test's parameters, setup, subtests and output."""
 
-from __future__ import annotations
-
-import inspect
 import logging
 import sys
 from collections.abc import Callable, Iterator
@@ -15,6 +12,7 @@ from kvctl.extensions.simulate.notes import OUTPUT_HEADING, REDIS_TEST_ATTRIBUTE
 from kvctl.extensions.simulate.redis.setup_writes import as_current_setup, recorded_writes
 from kvctl.extensions.simulate.runs.run import Actor
 from kvctl.extensions.simulate.runtime.patches import Function, wrap
+from kvctl.extensions.simulate.search.parameters import signature_of
 from kvctl.extensions.simulate.search.simulation import Simulation
 from kvctl_node.errors import InvalidRequestError
 
@@ -46,7 +44,7 @@ def wrap_test(
         raise InvalidRequestError(
             f"`simulate` cannot decorate the class {test.__name__}; decorate each test method"
         )
-    signature = inspect.signature(test)
+    signature = signature_of(test)
     names = [name for name in signature.parameters if name not in ("self", "cls")]
     if not names:
         raise InvalidRequestError("a simulated test needs a parameter `sim`")
@@ -146,5 +144,5 @@ def output_marker() -> Iterator[Callable[[str], None]]:
 def _position(stream: TextIO) -> int | None:
     try:
         return stream.tell()
-    except (AttributeError, OSError, ValueError):
+    except AttributeError, OSError, ValueError:
         return None  # The stream is a terminal or a pipe.
