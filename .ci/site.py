@@ -6,8 +6,6 @@ each command's `--help`. The browser lab goes in `DIR/lab`. The build needs the 
 Node.js, and downloads the lab's pinned dependencies from npm and PyPI.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import json

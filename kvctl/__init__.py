@@ -16,8 +16,6 @@ management of node processes. `extensions` holds everything that is not part of 
 The public names are loaded on first use (PEP 562) to keep `import kvctl` fast.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """The entry point of `kvctl` and `python -m kvctl`."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

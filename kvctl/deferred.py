@@ -16,8 +16,6 @@ line, even across an upgrade. A scheduled action imports its code before it
 waits: the installed files may belong to another release by the time that it runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import sys

@@ -7,8 +7,6 @@ command, such as a missing cluster, a held lock or a node that did not start. Bo
 Scripts rely on the exit codes. Only `exit_code_of` maps errors to them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import IntEnum
 

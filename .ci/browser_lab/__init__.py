@@ -1,7 +1,5 @@
 """Build the browser lab from the packages pinned in `package-lock.json` and `requirements.lock`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -5,8 +5,6 @@ software that is compiled into it. SQLite and liblzma require no notice. When yo
 compare that directory with the libraries in its `Makefile.envs`.
 """
 
-from __future__ import annotations
-
 from importlib.metadata import distributions
 from pathlib import Path
 

@@ -11,8 +11,6 @@ if they have the same kind and subject and occur within a few seconds of each ot
 unrelated events come between them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median_low
 from typing import Any, NamedTuple

@@ -14,8 +14,6 @@ no gaps. Trace clocks jump when a node restarts, and a timeline omits the oldest
 `shiviz_log` renumbers the events.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence

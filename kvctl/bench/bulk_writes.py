@@ -1,7 +1,5 @@
 """The writes before and after a measurement, which wait out a cluster's backpressure."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -10,8 +10,6 @@ deletes the markers last, so that it can be repeated if it fails halfway.
 The keys of a run that is still in progress are deleted only if the user names that run.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -6,8 +6,6 @@ ID before it writes any key, and a thread then answers each request. Every messa
 JSON. If the parent closes its end or dies, the child stops as with `stop(verify=False)`.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import threading

@@ -7,8 +7,6 @@ Operations per second depend on the host, but their ratio to echoes per second c
 store.
 """
 
-from __future__ import annotations
-
 import statistics
 import subprocess
 import sys
@@ -42,7 +40,7 @@ def wait_for_compaction(client: Client) -> None:
 def _is_compaction_due(client: Client, member: str) -> bool:
     try:
         return client.status(member).storage.compaction_due
-    except (UnavailableError, ClusterUnreachableError):
+    except UnavailableError, ClusterUnreachableError:
         return False
 
 

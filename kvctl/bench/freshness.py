@@ -11,8 +11,6 @@ took part, which shows the quorums that applied to each request. The exception i
 an increment, so lowering only R during an `incr` workload can still yield wrong totals.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl_node.config import QuorumConfig

@@ -9,8 +9,6 @@ The hdrhistogram package does the same, but its `record_value` is slower than `r
 benchmark client pays that cost on every request.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from math import exp, floor, log

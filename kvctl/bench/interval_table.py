@@ -1,7 +1,5 @@
 """Intervals as the rows of a table. The widths are fixed, because rows are printed one by one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kvctl.schemas.reports import BenchInterval

@@ -1,7 +1,5 @@
 """One client's measurement: when it starts and ends, and how its requests turned out."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import suppress

@@ -6,8 +6,6 @@ then, it is *waiting*. Snapshots are taken by another thread, so they are on tim
 client waits for a stalled store.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent import futures

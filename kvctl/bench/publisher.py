@@ -5,8 +5,6 @@ the preload and the cleanup, and a quiet run from one that was killed. They end 
 seconds, like the dashboard's polls and the rows of other runs.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

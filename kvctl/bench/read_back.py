@@ -8,8 +8,6 @@ Otherwise, the write could be on a node that was not read, and the key is *unche
 An external store does not reveal its replicas. There, a key is lost if the read quorum is N.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from itertools import takewhile

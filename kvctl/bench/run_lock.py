@@ -3,8 +3,6 @@
 The file is in the home directory, because an external store has no cluster directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path

@@ -14,8 +14,6 @@ duration if that is shorter, is not counted.
 A run deletes its keys when it ends (see `cleanup`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Any, Protocol, runtime_checkable

@@ -6,8 +6,6 @@ could take forever at a rate that the store cannot sustain, so the client gives 
 time, and the remaining requests are reported as missed.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator

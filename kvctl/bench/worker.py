@@ -7,8 +7,6 @@ can observe and stop the worker through `control`. A thread keeps reading the wo
 exits the process at end-of-file. A worker therefore ends with its parent, even if that is killed.
 """
 
-from __future__ import annotations
-
 import os
 import selectors
 import signal

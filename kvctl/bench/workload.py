@@ -24,8 +24,6 @@ All keys start with `bench/` and the run ID, so that `cleanup.remove_keys` can f
 interrupt ends a run early and returns the measurement so far.
 """
 
-from __future__ import annotations
-
 import time
 import zlib
 from collections.abc import Callable, Iterator, Sequence

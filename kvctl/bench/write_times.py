@@ -5,8 +5,6 @@ its times. One bit per millisecond bounds their size to 11 MB per day, whatever 
 monotonic clock is the same in every process, so the bitmaps of several clients can be overlaid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

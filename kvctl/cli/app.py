@@ -3,8 +3,6 @@
 Only the module of the requested command is imported.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

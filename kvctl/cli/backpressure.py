@@ -1,7 +1,5 @@
 """Waiting out a flush backlog in the commands that write or delete in bulk."""
 
-from __future__ import annotations
-
 from kvctl.cli.context import Invocation
 from kvctl.client import Client, KeyValueClient
 from kvctl.transfer.writes.backpressure import Backpressure

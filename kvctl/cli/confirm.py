@@ -1,7 +1,5 @@
 """The guards of commands that erase data."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

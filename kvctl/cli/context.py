@@ -1,7 +1,5 @@
 """The context in which a command runs: its global options, output, engine and clients."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, ExitStack

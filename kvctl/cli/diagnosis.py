@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLC0415 - every command loads this module, but only a failed one assesses the cluster
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ The `coming-from` manual page is generated from `TOOLS`. (`registry.ALIASES` has
 names that kvctl does accept.)
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

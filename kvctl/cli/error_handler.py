@@ -6,8 +6,6 @@ from `kvctl.errors.exit_code_of`. A traceback is printed only with `--debug`. A 
 an error (see `kvctl.terminal.streams`), and neither is Ctrl-C (see `kvctl.__main__`).
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from pathlib import PurePath

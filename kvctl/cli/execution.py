@@ -1,7 +1,5 @@
 """Execution of one command, from converting its arguments to closing its engine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 

@@ -1,7 +1,5 @@
 """The hint for a store URL that was given as an argument instead of with `--target`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

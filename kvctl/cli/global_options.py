@@ -4,8 +4,6 @@ Global options may come before or after the command name (`kvctl -o json get k` 
 `kvctl get k -o json`). If `-o` or `--timeout` is repeated, the last value wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Only `kvctl --help` lists the global options. Every other help text refers to it.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from kvctl.cli.global_options import GlobalOptions

@@ -5,8 +5,6 @@ node is down. Lines from different nodes are merged by timestamp. `-f` follows t
 restarts and log rotation.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
@@ -64,5 +62,5 @@ def read_lines(
             except ClusterNotFoundError:
                 run.out.note("stopped following because the cluster was deleted")
                 return
-            except (ConfigError, InvalidRequestError):
+            except ConfigError, InvalidRequestError:
                 continue  # A selected node has left the cluster, and its lines were already read.

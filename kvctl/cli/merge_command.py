@@ -1,7 +1,5 @@
 """Running the user's command for `--merge`, and checking whether it succeeded."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterable, Mapping
 from contextlib import closing

@@ -4,8 +4,6 @@ Without a completer the shell offers file names, which suit none of these option
 every Tab press, so they read at most one small file and never contact a node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Annotated, Literal

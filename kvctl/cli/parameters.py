@@ -35,8 +35,6 @@ write to the current directory. Empty arguments are therefore rejected, except f
 `MAY_BE_EMPTY`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Parsing of a command line into the arguments of the command's function."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Container, Iterable, Sequence
 from functools import cache, cached_property

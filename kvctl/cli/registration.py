@@ -4,8 +4,6 @@ A command function's first parameter receives the `Invocation`, and the others a
 command line as described in `parameters`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 

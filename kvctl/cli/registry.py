@@ -8,8 +8,6 @@ The dashboard, the lab and the demos are built on this package, so each defines 
 launches it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal, NamedTuple
 

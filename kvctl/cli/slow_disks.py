@@ -4,8 +4,6 @@ A node responds to nothing while it commits, so a poll may find it only unrespon
 stall between two commits, however, and its log can be read at any time.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from contextlib import closing
@@ -34,7 +32,7 @@ def name_slow_disks(engine: Engine, error: StoreError) -> None:
                 for name, log in logs.by_name.items()
                 if (commit_ms := _recent_commit_ms(log.new_lines(), now_ms))
             }
-    except (StoreError, OSError):
+    except StoreError, OSError:
         return  # The request's own error matters more.
     if commits_ms:
         longest = format_duration(max(commits_ms.values()) / 1000)

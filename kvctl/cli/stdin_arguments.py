@@ -1,7 +1,5 @@
 """The argument `-`, which stands for standard input."""
 
-from __future__ import annotations
-
 from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.streams import is_stdin_piped, is_stdin_redirected, open_stdin

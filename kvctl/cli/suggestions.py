@@ -3,8 +3,6 @@
 Every command imports this module. The hints that take a search to find are in `guesses`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import cache

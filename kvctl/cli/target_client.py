@@ -1,7 +1,5 @@
 """The client of a command that has `--target`: an external store's, or else the cluster's."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Every value is declared to Typer as a string, and `parameters` does the type con
 Typer from building its validators, which takes longer than an entire `kvctl get`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from inspect import Parameter as SignatureParameter

@@ -49,8 +49,6 @@ To keep short commands fast, importing this package loads no process, terminal o
 no asyncio.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 

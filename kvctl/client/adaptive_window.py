@@ -12,8 +12,6 @@ Only successful writes are measured. A timeout can also mean an outage, which a 
 merely take longer to detect. A caller that knows better calls `shrink`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import inf
 

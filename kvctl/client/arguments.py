@@ -3,8 +3,6 @@
 Invalid input raises `InvalidRequestError` or a subclass, before anything is sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Set
 from numbers import Integral, Real
 from typing import Any, SupportsIndex
@@ -79,7 +77,7 @@ def iterate_pairs(pairs: Pairs) -> Iterator[tuple[str | bytes, bytes | str]]:
             raise wrong_type_error(item, "key must be bytes or str")
         try:
             key, value = item
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             if mapping is not None:
                 raise wrong_type_error(item, "key must be bytes or str") from None
             raise _not_a_pair_error(item) from None

@@ -13,8 +13,6 @@ health check to evaluate (`slow_nodes`). An idle client thus costs nothing and c
 garbage-collected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial
@@ -167,7 +165,7 @@ class AsyncRequestLoop(RequestLoop):
         attachment = self._attachment = LoopAttachment(slots, self._run_turn)
         try:
             self._poll.mirror_to(attachment)
-        except (OSError, OpenFilesError):
+        except OSError, OpenFilesError:
             self._detach()
             raise
         self._set_timer(attachment, SWEEP_INTERVAL_S)

@@ -1,7 +1,5 @@
 """Scans for `AsyncClient`. `scans.ScanState` makes the decisions, and this module does the I/O."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import cast

@@ -5,8 +5,6 @@ has passed `raise_errors=False`. The caller sees a failure through a callback, b
 request's `error` or result, or by reading the batch's `failed` after it has occurred.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Protocol

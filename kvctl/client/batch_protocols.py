@@ -4,8 +4,6 @@
 the built-in engine, the simulator and the external stores also read.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol, Self, Unpack

@@ -14,8 +14,6 @@ Being ahead is the safer error: nodes reject a write that is ahead by more than 
 accept one that is behind by up to its timeout, and its TTL is then too short.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

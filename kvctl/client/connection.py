@@ -23,8 +23,6 @@ stays open for the responses that it still owes.
 `flush` sends all requests queued in one turn as a single frame.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from math import inf

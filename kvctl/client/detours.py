@@ -12,8 +12,6 @@ out, and the key would move with each.
 A write that was redirected to reach more primaries (`primary_search`) pins its key in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from kvctl.client.connection import Connection

@@ -14,8 +14,6 @@ even after the request has timed out or been withdrawn. Only closing the connect
 backlog, so the loop closes it when the backlog grows large.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Iterable

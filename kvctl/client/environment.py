@@ -5,8 +5,6 @@ supplies simulated ones. The request path uses nothing else, so a simulated clie
 depends only on its seed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum, auto
 from random import Random

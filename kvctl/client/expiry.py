@@ -3,8 +3,6 @@
 Every interface has the same rule: a TTL is positive, and no expiry is later than the year 9999.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterable

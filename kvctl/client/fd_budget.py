@@ -5,8 +5,6 @@ a client's first socket. A client connects on demand, usually to only some of th
 is reserved. Instead, each socket is preceded by a check, and one thread at a time opens them.
 """
 
-from __future__ import annotations
-
 import os
 import resource  # noqa: F401 - see `room_for`
 import sys

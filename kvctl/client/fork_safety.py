@@ -5,8 +5,6 @@ cannot use its sockets. Objects that hold such resources register here, and are 
 before any other code runs.
 """
 
-from __future__ import annotations
-
 import os
 from threading import get_ident
 from typing import Protocol

@@ -17,8 +17,6 @@ If the hedge wins, the loop keeps waiting for the first node in the background. 
 responds therefore still becomes silent, which is what scans and linearizable keys rely on.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from msgspec.structs import replace

@@ -6,8 +6,6 @@ when the client has already closed a socket and the descriptor number has been r
 therefore watches duplicates of the descriptors, which stay open until it has unregistered them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import weakref

@@ -5,8 +5,6 @@ reads anything, so `observe_key` then repeats the read as an ordinary one. A req
 for another reason fails again in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Protocol, Unpack
 

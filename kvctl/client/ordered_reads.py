@@ -4,8 +4,6 @@ Keys are read in chunks, and a chunk is complete before its first result is yiel
 blocks, for example on a full pipe, therefore cannot make a request time out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial

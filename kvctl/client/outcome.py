@@ -10,8 +10,6 @@ The outcome depends on all attempts together:
 * Otherwise, the outcome is the node's error, or `UnavailableError` for a read that timed out.
 """
 
-from __future__ import annotations
-
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
 from kvctl.errors import ClusterUnreachableError

@@ -20,8 +20,6 @@ Two overwrites of a key through different coordinators can leave siblings. A red
 therefore waits while an earlier one is in flight elsewhere, and follows it if that takes too long.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -13,8 +13,6 @@ does not delay the reads of small values from other nodes.
 Waiting does not count toward a read's timeout as long as the reads ahead of it succeed.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from math import inf
 

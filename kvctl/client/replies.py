@@ -1,7 +1,5 @@
 """How the request loop handles replies: it completes a request, or retries a rejected one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

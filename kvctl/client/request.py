@@ -11,8 +11,6 @@ The `attempt` field on the wire counts the earlier attempts that may have been a
 as long as all of them were definitely rejected, which lets nodes skip the idempotency check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, NamedTuple, Protocol
 

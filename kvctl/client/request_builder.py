@@ -9,8 +9,6 @@ and text is encoded as UTF-8. A causal context is decoded and checked against th
 before it is sent. Invalid input raises `InvalidRequestError` or a subclass, and nothing is sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from numbers import Real
 from typing import TYPE_CHECKING, Any, cast

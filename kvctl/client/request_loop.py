@@ -19,8 +19,6 @@ a full batch. The loop belongs to one thread, and reconnects in a forked child.
 passes through no extra call.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from threading import get_ident

@@ -6,8 +6,6 @@ a new actor would be wrong: a concurrent increment keeps its own actor's whole s
 then count twice.
 """
 
-from __future__ import annotations
-
 from kvctl.client.contract import KeyValueClient
 from kvctl.client.results import GetResult, PutResult, Version
 

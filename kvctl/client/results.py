@@ -4,8 +4,6 @@ A benchmark or bulk load reads one field of a million results, so a result keeps
 decodes the object, folds its vector clock or builds a context token only when that is needed.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Container, Sequence
 from typing import Any, ClassVar, Literal, NamedTuple, NoReturn, Self

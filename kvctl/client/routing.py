@@ -49,8 +49,6 @@ same proposer, so their Paxos rounds do not compete.
 other cases, and prefers connected nodes, then unconnected nodes, then nodes that failed earlier.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import attrgetter

@@ -19,8 +19,6 @@ therefore never reported. The scan continues from the same position with small p
 can fail it or leave gaps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from heapq import nsmallest

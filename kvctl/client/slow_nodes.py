@@ -32,8 +32,6 @@ All of this runs in the sweep, every 0.05 s, and costs nothing per request. `rou
 and outpaced nodes with the other states of a node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from itertools import count, islice
 from math import inf

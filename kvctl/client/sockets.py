@@ -11,8 +11,6 @@ operating system closes them anyway. A forked child cannot use its parent's sock
 new context.
 """
 
-from __future__ import annotations
-
 import os
 import weakref
 from contextlib import AbstractContextManager

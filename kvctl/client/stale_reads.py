@@ -13,8 +13,6 @@ waiting for an unresponsive node. Their responses are used only once the get has
 that can reach a quorum within its timeout always does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable
 from functools import reduce
 from math import inf

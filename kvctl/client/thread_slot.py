@@ -3,8 +3,6 @@
 A context variable cannot do this, because a new `contextvars.Context` or greenlet loses its value.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """How the request loop handles time: deadlines, unanswered attempts and its own pauses."""
 
-from __future__ import annotations
-
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.dispatch import Dispatcher
 from kvctl.client.read_window import held_read_error

@@ -9,8 +9,6 @@ its next request. Whenever a connection breaks, the refresher therefore takes th
 `cluster.json`, as a new client would, before the connection's requests are rerouted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 

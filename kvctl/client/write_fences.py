@@ -11,8 +11,6 @@ goes for an update of a counter or a set, and for any write to a linearizable ke
 write need no fence, because they cannot replace a version that their caller has not seen.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

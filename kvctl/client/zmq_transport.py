@@ -5,8 +5,6 @@ immediately, long before a timeout would. ZeroMQ's automatic reconnection is dis
 ZMQ_IMMEDIATE, nothing is queued for a disconnected peer.
 """
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 from random import SystemRandom
@@ -133,7 +131,7 @@ class ZmqTransport:
             if version != self._config_version:
                 self._config = self._directory.load()
                 self._config_version = version
-        except (OSError, StoreError):
+        except OSError, StoreError:
             return None  # The known nodes remain, and a request fails if it cannot reach them.
         return self._config
 

@@ -13,8 +13,6 @@ It follows two rules:
   wiped is not mistaken for a broken one.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -4,8 +4,6 @@ A gateway's URL is exported only while the cluster's own gateway holds the port.
 could write to an unrelated server that uses the same port.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kvctl.cluster.lifecycle.sidecars import is_serving

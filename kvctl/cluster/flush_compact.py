@@ -1,7 +1,5 @@
 """On-demand memtable flushes, and SSTable compactions and salvages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.cluster.monitoring.admin_client import AdminClient

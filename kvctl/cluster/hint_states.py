@@ -5,8 +5,6 @@ to the holder it looks like a lossy link. The diagnosis therefore combines the h
 the assessment of the cluster. If several obstacles apply, it names the first one in `HintState`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from enum import StrEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Operations on all clusters in a home directory: `kvctl ls` and `kvctl doctor`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kvctl.cluster.argument_types import check_argument_types

@@ -6,8 +6,6 @@ necessary. kvctl never modifies or deletes a directory under `clusters/` that is
 contains foreign files.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterable, Iterator

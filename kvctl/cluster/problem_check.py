@@ -1,7 +1,5 @@
 """The problems of `kvctl status`, for a caller that has already polled the nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The nodes do the work, and continue even if the caller disconnects. A caller suc
 can therefore start an operation without waiting for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace

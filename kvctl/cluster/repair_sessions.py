@@ -5,8 +5,6 @@ immediately returns a session number, which is then used to query its progress. 
 each pair runs the exchange, because a repair merges in both directions.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 

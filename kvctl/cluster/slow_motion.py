@@ -4,8 +4,6 @@ The holder renews the lease through the descriptor of the file that it created. 
 cannot bring back a lease that another process has ended, or extend the lease of another holder.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

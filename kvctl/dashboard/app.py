@@ -5,8 +5,6 @@ collaborator. Collaborators never import this module: each receives the ones it 
 application only through Textual's `App` interface.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property, partial

@@ -13,8 +13,6 @@ play.
 The format follows asciinema's asciicast v2 specification.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import os

@@ -4,8 +4,6 @@ The dashboard attaches to a running cluster without owning it, so closing or kil
 does not affect the cluster. Cluster management code is imported only after the first frame.
 """
 
-from __future__ import annotations
-
 import gc
 import io
 import os

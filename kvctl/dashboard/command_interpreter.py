@@ -1,7 +1,5 @@
 """Execution of the commands typed at the `:` prompt."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 

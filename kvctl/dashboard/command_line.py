@@ -5,8 +5,6 @@
 A leading `kvctl` is optional. Tab completes commands and their arguments (see `complete_line`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView

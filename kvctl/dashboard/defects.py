@@ -4,8 +4,6 @@ A terminal application has no room for a traceback, and the same exception may r
 per second. Each distinct traceback is therefore written once, to a private temporary file.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

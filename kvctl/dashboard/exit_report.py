@@ -12,8 +12,6 @@ However a dashboard ends, short of SIGKILL:
 signal from interrupting `KvctlApp.finish_work`.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

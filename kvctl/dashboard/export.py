@@ -1,7 +1,5 @@
 """Export of screenshots and timelines to new files, and of table rows to the clipboard."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

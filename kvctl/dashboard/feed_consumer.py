@@ -4,8 +4,6 @@ Observations update the view immediately but draw nothing. Freezing holds the di
 keeps updating.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ composition and its rendering. An exception that still reaches Textual, such as 
 or from an essential worker, makes `run` raise `DefectError` once the terminal has been restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from io import StringIO

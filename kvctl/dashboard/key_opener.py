@@ -1,7 +1,5 @@
 """The ways to reach a key's page: a typed key, the selected row, or a filter without matches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from textual.app import App

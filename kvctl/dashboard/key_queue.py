@@ -7,8 +7,6 @@ that are meant for a new dialog reach the screen below it. The queue holds each 
 previous one has taken effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

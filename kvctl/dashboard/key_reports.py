@@ -1,7 +1,5 @@
 """What the key page learns from a lookup: each node's copy of a key, and the key's history."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

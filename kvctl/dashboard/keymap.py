@@ -3,8 +3,6 @@
 `GLOBAL_KEYS` apply on every page, and each page adds its own in `Page.KEYS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Data that only one page needs is fetched in a thread while that page is visible,
 waits for a node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The context menu, the help dialog and the entries of the command palette."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING

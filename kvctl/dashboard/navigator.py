@@ -4,8 +4,6 @@ The first frame needs only one page, the header and the footer. The other pages,
 the prompt take longer to load than that frame, so they are loaded after it is drawn.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

@@ -4,8 +4,6 @@ The feed delivers the data that every page needs. Expensive data for a single pa
 and only while that page is visible.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict, deque
 from collections.abc import Collection, Sequence

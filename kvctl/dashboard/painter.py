@@ -5,8 +5,6 @@ has changed. If a bug interrupts that, a notice covers the page until a later pa
 Another notice covers it while the cluster does not exist.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable, Sequence

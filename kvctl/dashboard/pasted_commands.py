@@ -1,7 +1,5 @@
 """Execution of several commands that were pasted into the prompt together."""
 
-from __future__ import annotations
-
 import asyncio
 
 from textual.app import App

@@ -5,8 +5,6 @@ whatever follows ESC for key presses, so a line of colored output could run key 
 characters therefore pass through Textual as lone surrogates, which no decoded input contains.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

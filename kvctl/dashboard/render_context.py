@@ -1,7 +1,5 @@
 """The input to a page's `paint`: the view, plus derived values that are cached per paint."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property

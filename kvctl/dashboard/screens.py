@@ -1,7 +1,5 @@
 """The main screen, which holds the pages, the command palette, and the base class of dialogs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import ClassVar
 

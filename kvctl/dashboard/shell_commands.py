@@ -8,8 +8,6 @@ No `-c` can select a simulated, recorded or temporary cluster. A command for one
 reach the user's own cluster, so none is displayed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

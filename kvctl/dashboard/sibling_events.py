@@ -1,7 +1,5 @@
 """The `key_written` events of the keys that have siblings, read from the nodes' event files."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """The key that turns slow motion on and off, and the tip that offers it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING

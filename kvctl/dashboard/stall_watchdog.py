@@ -4,8 +4,6 @@ A blocked event loop cannot replace the word LIVE in its own header, so the watc
 Textual's renderer and overwrites the terminal's first line.
 """
 
-from __future__ import annotations
-
 from threading import Event, Thread
 from typing import Self
 

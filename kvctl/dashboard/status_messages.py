@@ -1,7 +1,5 @@
 """Messages in the status bar."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A Textual application that adapts to its terminal's encoding, colors, size and signals."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

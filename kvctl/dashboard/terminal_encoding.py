@@ -1,7 +1,5 @@
 """Support for terminals whose input or output is not UTF-8, which Textual assumes."""
 
-from __future__ import annotations
-
 import codecs
 import re
 import sys

@@ -3,8 +3,6 @@
 Textual prefers those variables, but a process's environment does not change with its window.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

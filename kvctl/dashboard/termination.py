@@ -1,7 +1,5 @@
 """Handling of SIGINT, SIGTERM, SIGHUP and a closed terminal as a normal quit, and of SIGCONT."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -8,8 +8,6 @@ distinct constant in `glyphs`, with a row in `TRANSLATIONS`.
 The 16-color variants are chosen by hand, because the nearest match merges colors that must differ.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from functools import cache, lru_cache

@@ -6,8 +6,6 @@ it fails, the scenario is undecided. The scenario is also undecided if the outpu
 that an assertion selects.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Checks on the output of `bench`, in which a zero may only mean that nothing was tested."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ A check on errors or latency is therefore decided only once the requests that we
 sample was taken have completed, or once no outcome of theirs can change it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

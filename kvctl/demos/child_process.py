@@ -4,8 +4,6 @@ The child leads a new session, so that closing the terminal cannot kill it halfw
 identifies its descendants, including orphans and those in other process groups.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import signal

@@ -4,8 +4,6 @@ Both commands run scenario files (see `kvctl.demos`) on a temporary cluster, unl
 existing one. The exit code is the verdict: 0 for pass, 1 for fail and 7 for inconclusive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated

@@ -8,8 +8,6 @@ On an existing cluster, the scenario's keys get unique names, and its `[[finally
 changes to nodes and links.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager

@@ -6,8 +6,6 @@ A subprocess is slower, but leaves this process's terminal untouched, can be sto
 and can be replaced by another program.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import sys

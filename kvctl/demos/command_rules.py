@@ -4,8 +4,6 @@ A variable that `let` sets is known only at run time. It stays in the arguments 
 error that its value could avoid is left for the run to find.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.cli.app import UnknownCommandError, find_command

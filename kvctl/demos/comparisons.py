@@ -7,8 +7,6 @@ A negative comparison passes whenever the two sides have different shapes, so it
 fail on a list of siblings. `differs_from` and `lacks` therefore look inside lists and siblings.
 """
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable

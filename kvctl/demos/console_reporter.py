@@ -5,8 +5,6 @@ of information. With `--step`, the reporter waits for Enter before each step unt
 ends. Below a command, every line that the command did not print is a `#` comment.
 """
 
-from __future__ import annotations
-
 import sys
 import textwrap
 from collections.abc import Sequence

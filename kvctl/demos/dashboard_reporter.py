@@ -4,8 +4,6 @@ The application runs on the main thread and the scenario on a worker thread. Eac
 one page of the pane, and the user decides when to advance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from itertools import pairwise, takewhile

@@ -1,7 +1,5 @@
 """What the dashboard shows for a step of a scenario: the view that it names, or its command's."""
 
-from __future__ import annotations
-
 from kvctl.dashboard.pages import PAGES, UNNUMBERED_PAGES
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError

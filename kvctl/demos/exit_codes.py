@@ -1,7 +1,5 @@
 """The check of a step's exit code, which is inconclusive if the command did not run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from os.path import exists
 from pathlib import Path

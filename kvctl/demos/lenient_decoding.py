@@ -4,8 +4,6 @@ msgspec stops at the first error. Here, a wrong field is recorded as a mistake a
 so that the rest of the file can be checked too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any, get_args, get_origin

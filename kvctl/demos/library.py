@@ -1,7 +1,5 @@
 """The course material: the scenarios in `scenarios/`, and the exercises in `exercises/`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kvctl.demos.scenario import Scenario, parse_scenario

@@ -5,8 +5,6 @@ a field because of an earlier mistake is *incomplete*. The rules for such a tabl
 applied, because they would only report the consequences of that mistake.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -14,8 +14,6 @@ missing field and its `[*]` skips missing fields. A scenario could not distingui
 "absent", and would pass or fail checks that should be undecided.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 Only Linux reveals either, through `/proc`.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Sequence
 from contextlib import suppress

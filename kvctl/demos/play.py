@@ -1,7 +1,5 @@
 """Entry points for `kvctl demo` and `kvctl run`, which combine a fixture, runner and reporter."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Callable, Sequence

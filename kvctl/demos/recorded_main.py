@@ -5,8 +5,6 @@ Usage: `python -m kvctl.demos.recorded_main FILE ARGUMENT...`
 The file is not created if another program replaces this process.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from pathlib import Path

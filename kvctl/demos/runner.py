@@ -10,8 +10,6 @@ dropped no messages or a read found no value. A step with `within` retries its c
 its checks pass, and fails when that time is up.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import time

@@ -25,8 +25,6 @@ exit code; without it, a nonzero code makes the scenario undecided. `[[finally]]
 to an existing cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path

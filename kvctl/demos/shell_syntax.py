@@ -1,7 +1,5 @@
 """Detection of shell operators in a step, where they are only text because no shell runs it."""
 
-from __future__ import annotations
-
 import re
 
 from kvctl.text.shell_script import read_command_line

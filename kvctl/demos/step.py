@@ -1,7 +1,5 @@
 """One step of a scenario file: its fields, which `step_rules` validates."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl.demos.assertions import Check

@@ -1,7 +1,5 @@
 """Evaluation of one attempt at a step: its exit code, variables, requirements and checks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """What a step's command line does, according to the classification in the command registry."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.cli.app import find_command

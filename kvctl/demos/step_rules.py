@@ -1,7 +1,5 @@
 """Validation of one step's fields, when a scenario is loaded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from functools import partial

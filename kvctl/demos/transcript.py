@@ -4,8 +4,6 @@ Everything in `Transcript.output` was printed by the command. Anything that the 
 reformats, omits or simulates goes into `Transcript.notes`, which are displayed as `#` comments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ consists of a single variable evaluates to the value itself, which can be a list
 variable inside a longer string is converted to text.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

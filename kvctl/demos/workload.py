@@ -4,8 +4,6 @@ A thread owns each workload's process and reads its output, so that a full pipe 
 workload while the scenario is busy or waits for the user.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import threading

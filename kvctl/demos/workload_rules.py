@@ -1,7 +1,5 @@
 """Validation of the steps that start, sample and finish workloads, when a scenario is loaded."""
 
-from __future__ import annotations
-
 from kvctl.demos.output_selectors import compile_pattern
 from kvctl.demos.step import Step
 from kvctl.demos.step_rules import check_output_fields

@@ -1,7 +1,5 @@
 """`Engine`, the operations that commands perform on a cluster."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple

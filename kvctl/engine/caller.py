@@ -1,7 +1,5 @@
 """`Caller`, through which an engine reports progress to the code that called it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path

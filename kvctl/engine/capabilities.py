@@ -1,7 +1,5 @@
 """The features that an engine can support, and the error for a missing one."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from kvctl.text.command_hints import Words, command_line

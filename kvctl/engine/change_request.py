@@ -1,7 +1,5 @@
 """Requests to bootstrap, decommission, replace or reweight nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -4,8 +4,6 @@ Two writes are *concurrent* if neither had seen the other. They become *siblings
 stores both. During a partition, each side can hold one of them, so that no node has a conflict yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 
 from kvctl_node.causality.dvvset import Sibling, StoredObject, ValueType

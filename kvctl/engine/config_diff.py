@@ -13,8 +13,6 @@ change is silently ignored. An omitted field is never a conflict. There are thre
 A port of 0 or an empty cluster name in the file lets kvctl choose the value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping
 from typing import Any, NamedTuple, get_type_hints
 

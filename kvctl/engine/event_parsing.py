@@ -5,8 +5,6 @@ not fit its kind, becomes an `UnknownEvent`. It keeps its place in the node's se
 displayed, but no analysis uses its fields.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Running a membership change from start to finish, on any engine."""
 
-from __future__ import annotations
-
 import warnings
 
 from kvctl.engine.change_request import MembershipChange

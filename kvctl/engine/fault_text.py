@@ -1,7 +1,5 @@
 """The wording of a fault's links and effect, at each length that a display needs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import Enum
 from itertools import permutations

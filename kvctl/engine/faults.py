@@ -1,7 +1,5 @@
 """The options and results of injecting and healing faults."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple

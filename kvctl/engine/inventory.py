@@ -1,7 +1,5 @@
 """What `kvctl ls` and `kvctl doctor` need from an engine other than the built-in one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple, Protocol

@@ -8,8 +8,6 @@ counts from 1 again, so relative to each copy's own context, two different write
 as `n1:1`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -18,8 +18,6 @@ A node in no group is a bridge: each side sees the bridge as up and the other si
 command prints which nodes are bridges. With a single group, all other nodes form the second one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """`DataLossEstimate`, which an engine reports before it force-removes nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

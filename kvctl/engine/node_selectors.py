@@ -1,7 +1,5 @@
 """Node selectors: names such as `n1,n2`, and `@b` for all nodes in data center or zone b."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from kvctl.text.node_names import split_list, summarize_list

@@ -3,8 +3,6 @@
 The dashboard displays surveys for an engine that has no event stream. None always means unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Literal, NamedTuple
 

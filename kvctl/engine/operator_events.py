@@ -10,8 +10,6 @@ The log also has a `FaultSet` and a `FaultLifted` for each fault as a whole. In 
 have a `member` instead, and stand for the report of a node that was not running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 

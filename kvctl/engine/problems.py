@@ -5,8 +5,6 @@ kind and the severity, and never by the words. Recordings contain the names of t
 their facts, so add to them, but never rename or remove one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from enum import Enum
 from typing import Self

@@ -1,7 +1,5 @@
 """The objects that an `Engine` returns. Engines implement these protocols structurally."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 

@@ -5,8 +5,6 @@ An old recording has neither totals nor rates. Its rebuilds are measured against
 other nodes, and its repairs only count up.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ They describe what kvctl observed directly from processes, sockets and responses
 liveness views of each other are shown by `kvctl gossip` instead.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """Returning a cluster to health without touching its data."""
 
-from __future__ import annotations
-
 from kvctl.engine.base import Engine
 from kvctl.engine.reports import UpReport
 from kvctl.engine.up_options import UpOptions

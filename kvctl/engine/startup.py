@@ -1,7 +1,5 @@
 """The outcome of starting nodes without waiting for them to contact their peers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 

@@ -4,8 +4,6 @@
 cluster is rejected before anything changes, with a hint that names the command for that change.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`UpOptions`, the argument of `Engine.up`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The syntax of the conditions that `Engine.wait` accepts."""
 
-from __future__ import annotations
-
 import re
 
 from kvctl.engine.node_selectors import check_names

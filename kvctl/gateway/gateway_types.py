@@ -1,7 +1,5 @@
 """The differences between the gateways, so that the same code can manage their processes."""
 
-from __future__ import annotations
-
 import os
 import re
 from abc import ABC, abstractmethod

@@ -5,8 +5,6 @@ its requests still name that domain. Each server therefore accepts only certain 
 irrelevant, and differs from the server's behind an SSH tunnel.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The HTTP gateway's settings."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

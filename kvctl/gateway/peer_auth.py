@@ -11,8 +11,6 @@ Every doubtful result counts as another user:
 * In a user namespace, all users without a mapping appear as the overflow user.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -4,8 +4,6 @@ Only the gateway writes the file. It does so before it listens, so the file of a
 serving never describes an earlier process.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 from pathlib import Path

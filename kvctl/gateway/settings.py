@@ -3,8 +3,6 @@
 Settings are stored on disk so that `kvctl up` can restart a gateway.
 """
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 from typing import Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """The function that turns a poll into node states, lateness, unreachable links and availability."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ If every key is linearizable, the predictions are for Paxos. Otherwise they are 
 their descriptions point that out if the cluster also has linearizable keys.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

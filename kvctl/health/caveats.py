@@ -6,8 +6,6 @@ clients, a request's outcome also depends on chance, on queues and on the node t
 picks. No prediction covers those.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from kvctl.engine.fault_text import Effect

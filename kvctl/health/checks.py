@@ -6,8 +6,6 @@ whatever a busy but healthy cluster also shows: lateness short of the timeout, f
 backpressure, and a link that fails for a moment.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The input of an assessment: what kvctl has observed of a cluster, without any conclusions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

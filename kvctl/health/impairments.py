@@ -8,8 +8,6 @@ A hidden fault, or a real one, shows only in what the nodes measure. A measureme
 is beyond the replica timeout, because shorter ones also occur in a cluster that is merely busy.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping

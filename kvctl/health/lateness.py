@@ -16,8 +16,6 @@ reason, a link is blamed only if both of its ends respond. An observer that repo
 one in an old recording, counts as neither late nor prompt.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from statistics import median_low

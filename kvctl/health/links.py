@@ -11,8 +11,6 @@ that a visible fault cuts is severed even before the nodes have noticed.
 Cassandra reports no probes. There, a link is severed if its receiver has marked its sender down.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping

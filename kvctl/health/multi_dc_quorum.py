@@ -1,7 +1,5 @@
 """Quorum settings for a cluster with data centers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kvctl_node.config import QuorumConfig

@@ -1,7 +1,5 @@
 """The problems that a responding node reports in its snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from kvctl.engine.problems import Problem, ProblemKind

@@ -5,8 +5,6 @@ messages between nodes. It is never down, whatever its peers report. During a ne
 each side marks the other down, so a node is judged only by the peers on its own side.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 from typing import NamedTuple

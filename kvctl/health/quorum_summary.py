@@ -1,7 +1,5 @@
 """The quorum sizes that requests really wait for, given the consistency level."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 

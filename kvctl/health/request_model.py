@@ -22,8 +22,6 @@ consistency level determines which data centers need a quorum.
 `tests/dashboard/end_to_end/test_predictions.py` compares the model with real requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The assessment of an engine's `ClusterStatus`, and the report that includes it."""
 
-from __future__ import annotations
-
 from msgspec import UNSET
 from msgspec.structs import replace
 

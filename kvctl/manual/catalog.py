@@ -1,7 +1,5 @@
 """Lookup of manual pages and their sections, glossary terms, Python names and exit codes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """Adapts a page to a terminal that is too narrow for some of its tables."""
 
-from __future__ import annotations
-
 import re
 
 from kvctl.text.code_spans import protect_code_spans

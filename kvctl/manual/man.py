@@ -1,7 +1,5 @@
 """Conversion of manual pages from Markdown to troff, for `man`."""
 
-from __future__ import annotations
-
 import re
 
 _INLINE_MARKUP = re.compile(r"\*\*(.+?)\*\*|`(.+?)`|\*(\S.*?)\*")

@@ -1,7 +1,5 @@
 """The table of mechanisms in `learn-reference`, which leads from a name to a demo and a section."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Access to the Markdown source of the manual pages."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

@@ -10,8 +10,6 @@ The prometheus-client package writes both formats. The older Prometheus format h
 but no units or statesets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
 from operator import attrgetter

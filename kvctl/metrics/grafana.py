@@ -1,7 +1,5 @@
 """The Grafana dashboard: request rate, errors and latency, and then a panel per other metric."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -12,8 +12,6 @@ The standard library's HTTP server is sufficient here. Each connection has its o
 closed after an idle timeout.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import sys

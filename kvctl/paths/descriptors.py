@@ -5,8 +5,6 @@ denied. That happens to the user's own processes too, such as under `sudo -u` wi
 redirected to a private directory. Reading the links in `/proc` needs no access to their targets.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

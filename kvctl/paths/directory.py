@@ -1,7 +1,5 @@
 """`ClusterDirectory`: the files of one cluster, and how its configuration is loaded and saved."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path
@@ -182,7 +180,7 @@ class ClusterDirectory:
         """
         try:
             return self.engine_path.read_text("utf-8", "replace").strip()
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return DEFAULT_ENGINE if self.exists() else None
         except OSError as error:
             raise HomeError(

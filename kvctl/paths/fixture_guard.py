@@ -8,8 +8,6 @@ neither use one of those selections, nor a client that was created with one.
 A cluster that the call names, or that a fixture selects, is never affected.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

@@ -14,8 +14,6 @@ a data format locks out all earlier ones without any change here. Nodes never re
 The file is updated in place and never replaced, because its inode identifies the directory.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

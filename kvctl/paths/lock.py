@@ -14,8 +14,6 @@ deleted file, which excludes no other process. After acquiring the lock, the wai
 compares the path with the open file, and retries if they differ.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import sys

@@ -4,8 +4,6 @@ macOS occasionally denies access, even to the user's own processes. Depending on
 reports that as `AccessDenied`, `OSError` or `SystemError`.
 """
 
-from __future__ import annotations
-
 import psutil
 
 _UNREADABLE = (psutil.AccessDenied, OSError, SystemError)

@@ -4,8 +4,6 @@ A command uses the cluster named on the command line, then `KVCTL_CLUSTER`, then
 cluster, then `default`. It never guesses between several clusters.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

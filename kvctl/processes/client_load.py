@@ -9,8 +9,6 @@ Writers take no lock, so one that is suspended cannot block the others. Two of t
 file at the same moment, which is why two older files are kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path

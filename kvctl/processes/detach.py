@@ -1,7 +1,5 @@
 """Starting a process in its own session."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress

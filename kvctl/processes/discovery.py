@@ -7,8 +7,6 @@ Where `/proc` is available, the start time is measured from boot, because a wall
 shifts when the clock is set.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import signal

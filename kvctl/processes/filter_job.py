@@ -5,8 +5,6 @@ has exited and its standard output is closed. Its background processes are stopp
 aborted. Ctrl-C can orphan them first, so a variable in their environment identifies them too.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import select

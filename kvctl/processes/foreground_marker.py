@@ -6,8 +6,6 @@ cluster's lock. Each foreground command holds a shared lock on the file, so that
 killed command has no effect.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

@@ -7,8 +7,6 @@
 A name's generations keep growing when the name is reused, so these logs read as one.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path

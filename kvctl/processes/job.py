@@ -6,8 +6,6 @@ pipe cannot block its cleanup. A daemon, such as a node or a gateway, starts a s
 and therefore keeps running.
 """
 
-from __future__ import annotations
-
 import os
 import selectors
 import signal

@@ -9,8 +9,6 @@ finds the newer files and reads them from the start. It therefore loses no lines
 a node restart or a wipe. A partial line is held back until it is complete.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each node writes to its own directory, so its files can be read while it is down
 files loses no lines across restarts and rotations (`kvctl.processes.log_tail`).
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable, Iterator, Sequence

@@ -6,8 +6,6 @@ cluster's lock. Unlike those logs, it is synced, because it must agree with the 
 membership that survive a power failure.
 """
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterable
 from contextlib import closing

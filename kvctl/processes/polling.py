@@ -1,7 +1,5 @@
 """The polling loop with which commands wait for processes and nodes."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ outgoing connection could take the port of a node or gateway that is down. A por
 it can be bound with SO_REUSEADDR, as ZeroMQ does, so connections in TIME_WAIT do not matter.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 import sys
@@ -236,5 +234,5 @@ def _describe_holder(port: int) -> str:
     try:
         process = process_using_port(port)
         return f" by {describe_process(process)}" if process and process_arguments(process) else ""
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return ""  # the holder's name is optional

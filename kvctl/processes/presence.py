@@ -6,8 +6,6 @@ across namespaces, so a lock that no visible process holds reveals such a proces
 locks its data directory, and every detached process locks the file that receives its stderr.
 """
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Postponing signals until the end of a critical section."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterable, Iterator, Sequence

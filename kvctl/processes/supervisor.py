@@ -16,8 +16,6 @@ each action runs at most once.
 Starting and wiping differ too much between the engines to be shared.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterable, Mapping, Sequence

@@ -12,8 +12,6 @@ The wait can never end if this leads to a lock of an enclosing update. A process
 holds or waits for by keeping that file open, so a cycle is found even if it spans several clusters.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator

@@ -3,8 +3,6 @@
 Python does not retain attribute docstrings at runtime, so they are parsed from the source file.
 """
 
-from __future__ import annotations
-
 import ast
 import functools
 import inspect

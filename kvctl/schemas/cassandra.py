@@ -4,8 +4,6 @@ They have the fields of the built-in engine's documents, with null for what Cass
 report.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """JSON documents for cluster and node status, gossip, ring ownership and lifecycle commands."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

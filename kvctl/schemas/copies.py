@@ -1,7 +1,5 @@
 """JSON documents for the records that individual nodes hold."""
 
-from __future__ import annotations
-
 import base64
 from typing import Literal
 

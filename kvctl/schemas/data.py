@@ -1,7 +1,5 @@
 """JSON documents for keys and their versions, bulk transfers, and log and event lines."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

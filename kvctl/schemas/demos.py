@@ -1,7 +1,5 @@
 """The JSON output of `kvctl demo` and `kvctl run`."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any
 

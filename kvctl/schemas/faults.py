@@ -1,7 +1,5 @@
 """JSON documents for injected faults and their predicted effect on availability."""
 
-from __future__ import annotations
-
 from msgspec import UNSET, UnsetType
 
 from kvctl.schemas.base import Document

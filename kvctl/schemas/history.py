@@ -1,7 +1,5 @@
 """The lines of a history, which `kvctl check` records and reads."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any
 

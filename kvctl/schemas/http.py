@@ -1,7 +1,5 @@
 """JSON documents that only the HTTP gateway uses."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from msgspec import UNSET, UnsetType

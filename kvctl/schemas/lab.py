@@ -1,7 +1,5 @@
 """JSON documents for `kvctl lab` and its subcommands."""
 
-from __future__ import annotations
-
 from msgspec import UNSET, UnsetType
 
 from kvctl.schemas.base import Document

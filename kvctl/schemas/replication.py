@@ -3,8 +3,6 @@
 Hint queues and node pairs are printed exactly as the nodes report them.
 """
 
-from __future__ import annotations
-
 from kvctl.schemas.base import Document
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow
 

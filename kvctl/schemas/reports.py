@@ -1,7 +1,5 @@
 """JSON documents for `kvctl bench`, `check` and `demo`."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from kvctl.schemas.base import Document

@@ -3,8 +3,6 @@
 On the built-in engine, `kvctl config show` prints `kvctl_node.config.ClusterConfig`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import UNSET, UnsetType

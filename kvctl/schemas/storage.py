@@ -1,7 +1,5 @@
 """JSON documents for on-demand flushes, compactions, salvages and recoveries."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from kvctl.schemas.base import Document

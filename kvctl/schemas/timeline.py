@@ -1,7 +1,5 @@
 """The JSON documents of `kvctl timeline`."""
 
-from __future__ import annotations
-
 from kvctl.schemas.base import Document
 
 

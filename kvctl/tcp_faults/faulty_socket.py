@@ -1,7 +1,5 @@
 """Client faults on the connections of a server that polls non-blocking sockets."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from selectors import EVENT_READ, EVENT_WRITE

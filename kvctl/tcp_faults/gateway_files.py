@@ -5,8 +5,6 @@
 The faults are on disk, so they also apply to a gateway that starts later.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

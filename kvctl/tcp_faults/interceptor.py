@@ -1,7 +1,5 @@
 """Client faults on the connections of an asyncio server."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -10,8 +10,6 @@ A fault with `first` counts messages, which only the server can recognize. The s
 applies it, by calling `StreamFaults.claim` for each one.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import socket

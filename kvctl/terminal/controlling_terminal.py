@@ -1,7 +1,5 @@
 """The terminal that kvctl shares with the programs that it runs, whatever its streams are."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ Rich is always given the width that is found here. On its own, it assumes 80 col
 `dumb`, and prints nothing if `COLUMNS` is 0.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import os

@@ -5,8 +5,6 @@ continuation. Code blocks therefore get neither. The terminal soft-wraps a line 
 it is still copied as one line.
 """
 
-from __future__ import annotations
-
 import io
 import sys
 from typing import ClassVar

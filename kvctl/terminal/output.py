@@ -16,8 +16,6 @@ cannot control the terminal, break a row or be interpreted as markup. Data writt
 unchanged.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import sys

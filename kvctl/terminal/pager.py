@@ -3,8 +3,6 @@
 Only `less` is known to display styles, so any other pager or pipeline receives plain text.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A progress indicator that appears on stderr when the command has the terminal to itself."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

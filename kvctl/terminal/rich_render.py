@@ -1,7 +1,5 @@
 """Rendering of tables and progress bars with Rich."""
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Showing the standard error of a program that kvctl runs."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import os

@@ -9,8 +9,6 @@ depends on the stream:
   or whose exit code is its result, continues without output.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import select

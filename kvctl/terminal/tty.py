@@ -1,7 +1,5 @@
 """The terminal check and the choice of theme for full-screen applications."""
 
-from __future__ import annotations
-
 import os
 import sys
 

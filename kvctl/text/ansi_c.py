@@ -1,7 +1,5 @@
 """Decoding of the shell's `$'...'` quoting, in which `printf %q` writes unprintable characters."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -5,8 +5,6 @@ characters at which they break are therefore replaced with private-use character
 until the text has been wrapped.
 """
 
-from __future__ import annotations
-
 import re
 
 _BREAKS = " -"

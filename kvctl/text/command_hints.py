@@ -10,8 +10,6 @@ surround it, and any stored data must be quoted. A text that only mentions a com
 without the word `kvctl`, as in "paused by `hints hold`".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 

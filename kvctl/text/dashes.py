@@ -1,7 +1,5 @@
 """Recognition of options whose hyphens a word processor has replaced with a dash."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

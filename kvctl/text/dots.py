@@ -1,7 +1,5 @@
 """Formatting of dots, which name the versions of a key."""
 
-from __future__ import annotations
-
 
 def format_dot(dot: tuple[str, int]) -> str:
     """Format a dot as `n1:3`, the form that `resolve --pick` accepts."""

@@ -4,8 +4,6 @@ A number without a unit means seconds, and is rejected where it could be mistake
 Zero, negative numbers and other formats are also rejected.
 """
 
-from __future__ import annotations
-
 import re
 
 from kvctl_node.errors import InvalidRequestError

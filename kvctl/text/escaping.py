@@ -9,8 +9,6 @@ logs and the dashboard. Data written to a pipe is not escaped.
 contains.
 """
 
-from __future__ import annotations
-
 import shlex
 
 _NAMED_ESCAPES = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}

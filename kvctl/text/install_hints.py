@@ -5,8 +5,6 @@ the commands name the interpreter. They list an extra's packages instead of `kvc
 kvctl is not on PyPI, where anyone could publish a package under its name.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from importlib.util import find_spec

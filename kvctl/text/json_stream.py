@@ -23,8 +23,6 @@ to its end without being kept, so that its members are not mistaken for objects 
 Otherwise, the rest of its line is skipped.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import partial

@@ -4,8 +4,6 @@ msgspec can crash the process if an allocation fails, as under `ulimit -v`. Allo
 from time to time raises `MemoryError` first. The block is never written, so the check is cheap.
 """
 
-from __future__ import annotations
-
 _HEADROOM_BYTES = 32 * 1024 * 1024
 _CHECK_EVERY_BYTES = 256 * 1024
 

@@ -1,7 +1,5 @@
 """Parsing, natural sorting (n9 before n10), joining and abbreviation of lists of node names."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from kvctl_node.config.node_order import natural_order as natural_order  # noqa: PLC0414 - re-exported

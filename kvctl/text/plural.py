@@ -1,7 +1,5 @@
 """Pluralization of counted nouns."""
 
-from __future__ import annotations
-
 
 def pluralize(number: int, singular: str, plural: str = "") -> str:
     """Format a count with its noun, as in `1 key` or `2,000 keys`.

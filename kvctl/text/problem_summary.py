@@ -7,8 +7,6 @@
 Memory use is bounded, however many lines or distinct causes there are.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from dataclasses import dataclass, field
 

@@ -13,8 +13,6 @@ comments and line continuations follow bash. The differences are:
 Each line is scanned once, and a command is yielded before the next line is read.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import sys

@@ -1,7 +1,5 @@
 """Formatting of byte counts."""
 
-from __future__ import annotations
-
 _UNITS = (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10))
 
 

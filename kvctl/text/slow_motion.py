@@ -1,7 +1,5 @@
 """What the CLI and the dashboard say about slow motion."""
 
-from __future__ import annotations
-
 SLOW_MOTION_NOTE = (
     "slow motion is on: a recovery takes up to 15s, during which data has fewer copies and a "
     "rebuilding node counts toward no read quorum"

@@ -1,7 +1,5 @@
 """Reduction of English words to stems, so that a search for `importing` finds `Import`."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 

@@ -17,8 +17,6 @@ The login ends at the last `@`, so a password needs no escaping, but an `@` in t
 Parsing and redaction share `_split`, so they cannot disagree about where the password is.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

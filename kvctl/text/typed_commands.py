@@ -4,8 +4,6 @@ Quoting follows `shell_script`, but a prompt is not a script. Someone who types 
 means that text, so the command is refused instead of losing a word or a backslash.
 """
 
-from __future__ import annotations
-
 import io
 
 from kvctl.text.escaping import shell_join

@@ -18,8 +18,6 @@ a combining mark from its base character.
 The widths come from Rich, which also lays out the dashboard.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Callable
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Word wrapping for narrow terminals that keeps commands safe to copy and paste."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

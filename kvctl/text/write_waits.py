@@ -6,8 +6,6 @@ needs a read quorum as well. `kvctl_node.coordinator.put` and `update` implement
 do not apply to linearizable keys, or to the consistency levels `local` and `each`.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple
 

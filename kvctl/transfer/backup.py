@@ -10,8 +10,6 @@ A counter or a set is saved as its type and combined value, and a linearizable k
 without its revision. The target cluster's prefixes determine which keys become linearizable.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import secrets

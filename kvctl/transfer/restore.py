@@ -6,8 +6,6 @@ restored, and is not written if it already matches the backup. Versions keep the
 a key whose values have all expired is treated as absent from the backup.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 from collections import deque

@@ -117,8 +117,6 @@ of `config` that access files for the server and the CLI, such as `config/loader
 import those. Tests enforce this.
 """
 
-from __future__ import annotations
-
 VERSION = __version__ = "0.23.0"
 
 

@@ -1,7 +1,5 @@
 """Entry point for `python -m kvctl_node`, which runs one node (see `kvctl_node.server`)."""
 
-from __future__ import annotations
-
 import gc
 import sys
 

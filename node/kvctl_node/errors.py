@@ -11,8 +11,6 @@ Every error has a one-line `message` and an optional `hint`. `FailureKind` repre
 classification on the wire.
 """
 
-from __future__ import annotations
-
 import re
 from enum import IntEnum
 from typing import Protocol

@@ -13,8 +13,6 @@ overwrites the launcher's command line with that of an ordinary node, as Postgre
 PADDING reserves the space. If the system does not allow this, the child executes the command.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json
@@ -86,7 +84,7 @@ def _set_command_line(command: Sequence[str]) -> bool:
         with Path("/proc/self/mem").open("r+b", buffering=0) as memory:
             os.pwrite(memory.fileno(), wanted.ljust(end - start, b"\0"), start)
         return visible.read_bytes().startswith(wanted)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

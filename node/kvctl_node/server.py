@@ -23,8 +23,6 @@ On a fatal error, the node writes a one-line reason to stderr and to `exit.json`
 code specific to the kind of error. The next start removes `exit.json`.
 """
 
-from __future__ import annotations
-
 import argparse
 import errno
 import logging

@@ -6,8 +6,6 @@ The table of medians goes to standard output, and each run's result to standard 
 `kvctl help performance` for the method, and for the guarantees of each store.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

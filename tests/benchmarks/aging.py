@@ -8,8 +8,6 @@ cycles. The installations run one at a time, and their order is reversed in ever
 benchmark prints a table, and its progress on stderr.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -8,8 +8,6 @@ methods' order is reversed in every other round. The benchmark requires etcd, et
 machine. It prints a table, and its progress on stderr.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

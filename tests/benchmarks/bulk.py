@@ -7,8 +7,6 @@ and their order is reversed in every other round. The benchmark requires an idle
 a table, and its progress on stderr.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

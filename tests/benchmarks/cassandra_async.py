@@ -6,8 +6,6 @@ It uses a running Cassandra cluster, by name or URL, and deletes its keys afterw
 take turns, in reverse order in every other round. It prints a table.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time

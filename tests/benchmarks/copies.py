@@ -5,8 +5,6 @@
 The records and the method are those of `tests.benchmarks.scan`. Run it on an idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

@@ -7,8 +7,6 @@ which the defect affected a write. The last row counts the invalid verdicts amon
 including those on a correct store, and must be 0.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import threading

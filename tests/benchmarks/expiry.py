@@ -6,8 +6,6 @@ The rate runs from the end of the grace period until no node holds a key, so it 
 safety pause.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from contextlib import suppress

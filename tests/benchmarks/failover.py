@@ -6,8 +6,6 @@ One client sends 100 puts and 100 gets per second to five nodes. The load is ope
 starts on schedule, however many earlier ones are still waiting.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random
@@ -67,7 +65,7 @@ async def run_tasks(
         started_at = time.monotonic()
         try:
             await request
-        except (StoreError, RedisError):
+        except StoreError, RedisError:
             return Sample(is_put, time.monotonic() - started_at, has_failed=True)
         return Sample(is_put, time.monotonic() - started_at, has_failed=False)
 

@@ -1,7 +1,5 @@
 """The load generators, each of which measures one run against a running store."""
 
-from __future__ import annotations
-
 import csv
 import json
 import os

@@ -1,7 +1,5 @@
 """The Markdown table of a benchmark, and its place in the manual."""
 
-from __future__ import annotations
-
 import platform
 import re
 import sys

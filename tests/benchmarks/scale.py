@@ -6,8 +6,6 @@ Each cluster is created by `kvctl up -n NODES` in a temporary home. See `kvctl h
 the meaning of the columns. The benchmark requires Linux, and an idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -7,8 +7,6 @@ order is reversed in every other round. The benchmark requires etcd, etcdctl and
 It prints the table for `kvctl help performance`, and its progress on stderr.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

@@ -1,7 +1,5 @@
 """The stores to compare. Each function returns a store's loads, and `stack` stops the store."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for the benchmark's run order, its results table, and how it updates the manual page."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil

@@ -5,8 +5,6 @@
 Both times count from the start of `kvctl load`. Run it on an idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

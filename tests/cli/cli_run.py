@@ -1,7 +1,5 @@
 """Helpers that run the CLI in the test process and capture its output."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

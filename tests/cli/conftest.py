@@ -1,7 +1,5 @@
 """CLI fixtures. Each test gets its own KVCTL_HOME, so it cannot touch the user's clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An in-memory client with scripted failures, which records every call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Keys that contain terminal escapes, markup or shell syntax."""
 
-from __future__ import annotations
-
 from tests.cli.cli_run import CommandResult
 
 ESCAPES = "a\x1b[2J\x1b]0;pwned\x07"

@@ -6,8 +6,6 @@ ends at the first word that cannot be an argument.
 An f-string field in the source, such as `{name}`, is replaced by a placeholder word.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

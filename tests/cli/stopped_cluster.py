@@ -1,7 +1,5 @@
 """A cluster that exists only on disk, for testing commands that only read files."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kvctl.paths import ClusterDirectory, cluster_directory, make_private_directory

@@ -1,7 +1,5 @@
 """Tests that JSON output matches its schema, with no extra or missing fields."""
 
-from __future__ import annotations
-
 import copy
 import json
 from pathlib import Path

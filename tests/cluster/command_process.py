@@ -1,7 +1,5 @@
 """A helper that runs the CLI in a subprocess."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

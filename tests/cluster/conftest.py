@@ -1,7 +1,5 @@
 """Fixtures for tests that use real node processes."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Iterator
 from typing import Any

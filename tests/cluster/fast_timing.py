@@ -1,7 +1,5 @@
 """Cluster configurations with four times faster timing and few token ranges."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kvctl.demos.cluster_fixture import fast_timing

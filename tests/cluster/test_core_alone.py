@@ -1,7 +1,5 @@
 """A test that kvctl's four main uses work when no process can import an extension."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

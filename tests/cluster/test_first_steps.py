@@ -1,7 +1,5 @@
 """Tests for the commands that the course and the hints give to a new user, on real nodes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

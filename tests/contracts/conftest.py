@@ -1,7 +1,5 @@
 """Fixture that runs each contract test against every storage engine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -4,8 +4,6 @@ A `Disk` holds the state that survives a crash. The SQLite disk simulates a cras
 files while the engine is open, which is what SIGKILL leaves behind, and then opening the copy.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from pathlib import Path

@@ -4,8 +4,6 @@ Each round is left one reply short, while all other traffic flows and every node
 step must not happen until the replies get through again.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Contract tests for `HintQueues`: queue changes commit or roll back with their turn."""
 
-from __future__ import annotations
-
 from tests.contracts.disks import Disk, record
 
 

@@ -4,8 +4,6 @@ Replicas compare only the digests of their objects, so no repair notices a missi
 Without it, a retried write that was deleted can reappear.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import get_args

@@ -3,8 +3,6 @@
 It covers the gateway, and both servers of `kvctl.simulate`.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

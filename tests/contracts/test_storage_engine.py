@@ -1,7 +1,5 @@
 """Contract tests for `StorageEngine`, run against the SQLite and in-memory engines."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from unittest.mock import Mock
 

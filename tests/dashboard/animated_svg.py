@@ -4,8 +4,6 @@ Each shape is written once, in a group with all the shapes that appear in the sa
 parts of the screen that do not change cost nothing per frame.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Helpers that drive the dashboard with a scripted feed and a fixed clock, and read its screen."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

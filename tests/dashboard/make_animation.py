@@ -5,8 +5,6 @@ that kill a node, start it again in slow motion, and wipe its disk. Each step wa
 to reach the state that its caption describes. The frames go to `.github/pictures/recovery.svg`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -6,8 +6,6 @@ rebuilding its disk, and two keys have siblings. `lab.svg` shows the lab with me
 The apps run headless, and the files go to `.github/pictures`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -4,8 +4,6 @@
 every moment.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from kvctl.analysis.cluster_view.observation import Observation

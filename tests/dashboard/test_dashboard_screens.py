@@ -1,7 +1,5 @@
 """Snapshot and rendering tests for the pages at common terminal sizes."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

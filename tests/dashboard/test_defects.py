@@ -1,7 +1,5 @@
 """Tests that the dashboard survives a bug in a page, a lookup or an action, and says so."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from unittest import mock

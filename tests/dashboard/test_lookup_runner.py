@@ -1,7 +1,5 @@
 """Tests for lookups that overlap with the dashboard's shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests that text is readable, and that meaningful colors differ, in every theme."""
 
-from __future__ import annotations
-
 import re
 from itertools import combinations, pairwise
 from math import dist

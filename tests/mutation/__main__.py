@@ -1,7 +1,5 @@
 """Generate mutants, and list those that no test notices. Run it again to resume."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -5,8 +5,6 @@ Python's standard library, but not the system calls of a C extension. It also re
 process, which neither the mutant nor the guards would reach.
 """
 
-from __future__ import annotations
-
 import multiprocessing.process
 import os
 import sys

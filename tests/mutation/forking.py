@@ -4,8 +4,6 @@ A mutant can turn any path into a relative or a default one, and then write or d
 child's working directory, home directory and clusters therefore last only as long as the child.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 from collections.abc import Callable, Iterator

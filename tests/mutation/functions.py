@@ -1,7 +1,5 @@
 """The functions of a module, and the lines that a diff changes."""
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import importlib

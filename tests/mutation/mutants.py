@@ -3,8 +3,6 @@
 Annotations, assertions, `check_invariants` and calls that record an event are left alone.
 """
 
-from __future__ import annotations
-
 import ast
 import difflib
 from collections.abc import Callable, Iterator

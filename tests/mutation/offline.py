@@ -4,8 +4,6 @@ A mutant can turn any host or port into a default one, at which a real store may
 guard covers Python's `socket` module and ZeroMQ, but not subprocesses.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -4,8 +4,6 @@ The probes are compiled into the modules as they are imported. A trace hook, whi
 install, is several times slower, and slows down all the other code too.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import marshal

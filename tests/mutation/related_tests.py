@@ -1,7 +1,5 @@
 """A guess at the test files that exercise some modules, which decides only what is traced first."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections import Counter

@@ -5,8 +5,6 @@ Results are saved after each mutant. A later run skips a killed mutant while the
 it is unchanged, and gives a survivor only the tests that it has not passed yet.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import signal

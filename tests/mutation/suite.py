@@ -1,7 +1,5 @@
 """The collected tests, and the guarded processes in which they run."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

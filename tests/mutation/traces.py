@@ -5,8 +5,6 @@ time. A trace is outdated once the test executes a function that has been edited
 guide to the other functions until it is replaced.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator, MutableMapping

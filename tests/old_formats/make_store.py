@@ -11,8 +11,6 @@ the plain values. A store of format 8 also has a key of every other type, and a 
 the partition.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

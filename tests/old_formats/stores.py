@@ -1,7 +1,5 @@
 """Access to the stores that `make_store` created with released versions."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The default three-node simulated cluster for scenario tests."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

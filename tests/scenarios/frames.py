@@ -1,7 +1,5 @@
 """Helpers that send multi-request frames and inspect the resulting traffic."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

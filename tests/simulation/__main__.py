@@ -1,7 +1,5 @@
 """Run the cluster simulation with one seed or a range of seeds."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

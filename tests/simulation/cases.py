@@ -4,8 +4,6 @@ If a mutant shows only under rare conditions, a profile overrides the options to
 that a few seeds are enough. The bugs of earlier releases get no such help.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -13,8 +13,6 @@ For each cluster size, the table reports:
 * the failure detector's window, which must exceed that age
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 import sys

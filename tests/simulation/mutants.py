@@ -4,8 +4,6 @@ Each mutant replaces a few methods of the real classes with a plausible bug, mos
 occurred in real stores. If the simulation misses a mutant, it would also miss the real bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

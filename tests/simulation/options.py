@@ -11,8 +11,6 @@ errors and false alarms affect any disk. A power failure stops every host, but u
 only the expendable disks lose commits in it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Collection, Iterable

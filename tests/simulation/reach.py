@@ -3,8 +3,6 @@
 In the `Missing` column, `12-14` are lines that never ran, and `12->20` is a branch never taken.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

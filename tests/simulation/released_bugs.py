@@ -3,8 +3,6 @@
 Unlike most other mutants, these must be found by unmodified seeds.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

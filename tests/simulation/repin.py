@@ -3,8 +3,6 @@
 Any change in timing makes a seed take another course. A pinned seed that still works is kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

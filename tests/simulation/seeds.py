@@ -1,7 +1,5 @@
 """Functions that run a single seed and summarize the result."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

@@ -13,8 +13,6 @@ A seed always produces the same run, even with observers attached, because the o
 the network and each client have separate random number generators.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from contextlib import suppress

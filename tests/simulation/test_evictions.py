@@ -1,7 +1,5 @@
 """Tests that the oracle accepts a reappearing write only if the cap evicted its request ID."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

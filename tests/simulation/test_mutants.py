@@ -1,7 +1,5 @@
 """Tests that the simulation catches every mutant, normally with its pinned seed."""
 
-from __future__ import annotations
-
 import warnings
 from inspect import getmembers, isfunction
 from itertools import permutations

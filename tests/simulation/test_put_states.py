@@ -1,7 +1,5 @@
 """Tests that the put coordinator makes only the transitions that its table declares."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.coordinator.put import PutCoordinator

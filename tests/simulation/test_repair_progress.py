@@ -1,7 +1,5 @@
 """Seeded runs that compare the dashboard's repair progress with what is on the simulated disks."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests that compare each node's request counts with the replies that it sent, under faults."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 import pytest

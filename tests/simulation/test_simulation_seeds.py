@@ -1,7 +1,5 @@
 """Tests that run unmodified seeds, and check what a range of seeds covers."""
 
-from __future__ import annotations
-
 import math
 import os
 import pickle

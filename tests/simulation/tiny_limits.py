@@ -3,8 +3,6 @@
 A run has only a few keys, so at the real sizes it would never turn a page or evict an entry.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Iterator, Mapping

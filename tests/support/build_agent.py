@@ -4,8 +4,6 @@ The jar is checked in, because users may have no Java compiler. This uses the on
 jars, whose version is pinned, so the build is reproducible.
 """
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 import zipfile

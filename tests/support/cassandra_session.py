@@ -1,7 +1,5 @@
 """A session of the Cassandra driver whose responses and timers a test controls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace

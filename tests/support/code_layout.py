@@ -3,8 +3,6 @@
 CONTRIBUTING.md tabulates the core, and the overview of `kvctl.extensions` the extensions.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

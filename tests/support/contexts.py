@@ -1,7 +1,5 @@
 """Comparison of causal contexts."""
 
-from __future__ import annotations
-
 from kvctl_node.causality.causal_context import CausalContext
 
 

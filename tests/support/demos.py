@@ -1,7 +1,5 @@
 """Helpers that write scenarios, run several demos at a time, and look for what they leave."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Events for tests, which name only the fields that matter to them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """A membership change of a simulated cluster that stops partway."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

@@ -1,7 +1,5 @@
 """A `NodeStatus` factory for tests that need only some of the fields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kvctl.engine.reports import NodeStatus

@@ -1,7 +1,5 @@
 """A simulated cluster that feeds the dashboard's model, as the live feed does for real nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Connections of a second local user, which only root can make."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

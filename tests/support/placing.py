@@ -1,7 +1,5 @@
 """Helpers that build rings from given nodes and place keys in given token ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from kvctl_node.ring.claim import claim_partitions

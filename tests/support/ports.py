@@ -9,8 +9,6 @@ Ports are recycled, and may have connections in TIME_WAIT. Bind them with SO_REU
 `socket.create_server` does.
 """
 
-from __future__ import annotations
-
 import atexit
 import socket
 from collections.abc import Iterator

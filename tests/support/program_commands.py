@@ -1,7 +1,5 @@
 """The command lines that run another program, for tests that an interface reaches none of them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -4,8 +4,6 @@ Commands and dashboard actions run on it unchanged, through the built-in engine 
 but in the test's own process. It serves requests for data only; it has no processes to control.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Making file permissions apply to a test, even if it runs as root."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

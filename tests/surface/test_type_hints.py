@@ -1,7 +1,5 @@
 """Tests that a user's code passes `mypy --strict`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

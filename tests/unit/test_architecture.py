@@ -4,8 +4,6 @@ Imports are read from the syntax trees, so imports inside functions count too. I
 `if TYPE_CHECKING:` do not run, and count only in tests that say so.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Sequence
@@ -22,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SOURCE_ROOTS = (ROOT, ROOT / "node")
 """The source roots: `kvctl` is in the repository root and `kvctl_node` is in `node`."""
 PURE_MODULES = (
-    *("__future__", "abc", "base64", "binascii", "bisect", "collections", "dataclasses", "difflib"),
+    *("abc", "base64", "binascii", "bisect", "collections", "dataclasses", "difflib"),
     *("enum", "fractions", "functools", "hashlib", "heapq", "itertools", "math", "mmh3", "msgspec"),
     *("codecs", "json", "operator", "re", "struct", "types", "typing"),
 )

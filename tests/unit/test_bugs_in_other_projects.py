@@ -1,7 +1,5 @@
 """Tests that each bug report from another project has a description, a kind and a test."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Mapping

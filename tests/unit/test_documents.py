@@ -1,7 +1,5 @@
 """Tests that readers of external documents reject any malformed input with a clear error."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that kvctl's own files and directories would survive a power failure."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Tests that error kinds and exit codes, which are a public interface, match the documentation."""
 
-from __future__ import annotations
-
 import kvctl_node.errors
 from kvctl import errors
 from kvctl.errors import exit_code_of

@@ -1,7 +1,5 @@
 """Tests that a number too long for `int` is rejected like any other invalid input."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

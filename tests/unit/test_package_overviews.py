@@ -1,7 +1,5 @@
 """Tests that the overview in each package's `__init__.py` matches the package's modules."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

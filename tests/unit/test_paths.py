@@ -1,7 +1,5 @@
 """Tests for locating the kvctl home, selecting a cluster, and reading cluster directories."""
 
-from __future__ import annotations
-
 import pwd
 import re
 import stat

@@ -1,7 +1,5 @@
 """Tests that the dashboard's prompt, scenarios and the lab split a line as `kvctl batch` does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from unittest.mock import Mock, patch
 

@@ -3,8 +3,6 @@
 Old samples are merged rather than dropped, which keeps the totals of a long outage exact.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The details that the dashboard shows beside a view's assessment: reports, phi and onsets."""
 
-from __future__ import annotations
-
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Onset
 from kvctl.health.node_states import peer_reports
 from kvctl_node.protocol.status import MemberBelief

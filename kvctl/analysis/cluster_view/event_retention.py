@@ -5,8 +5,6 @@ drop its cause. Instead, the topic with the most events gives up its oldest. Rep
 requests are merged before any is dropped, which keeps the totals of a long outage exact.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The order of one node's events."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -5,8 +5,6 @@ counts since its last response. Old recordings have no such counters, so their l
 from a sample of the operations.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 

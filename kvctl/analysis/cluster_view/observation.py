@@ -9,8 +9,6 @@ These classes define the recording file format. Add new fields at the end with a
 rename a field.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Any
 

@@ -3,8 +3,6 @@
 The sentences here are stored data, so they stay as they are when a problem is reworded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

@@ -6,8 +6,6 @@ although an important event makes the live feed poll the node immediately.
 A duplicate or outdated observation returns the same view object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 

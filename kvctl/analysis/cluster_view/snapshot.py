@@ -8,8 +8,6 @@ and `faults`, are computed on first use and cached for that view.
 combines the two into one `Condition` per node.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from functools import cached_property, reduce

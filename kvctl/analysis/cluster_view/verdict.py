@@ -1,7 +1,5 @@
 """A sentence about what is wrong with a cluster, and which requests it affects."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple

@@ -11,8 +11,6 @@ range first meets each of its fallback nodes (see `kvctl_node.ring.preference_li
 appears only while ranges are moving.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import NamedTuple

@@ -13,8 +13,6 @@ Each event is a note, with arrows leading to it from its causes (see `happened_b
 is described at mermaid.js.org/syntax/sequenceDiagram.html.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from kvctl.analysis.happened_before import EventKey, event_key, find_causes

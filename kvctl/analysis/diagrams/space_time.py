@@ -14,8 +14,6 @@ the trace clocks establish it (see `happened_before`). The diagram renders as te
 adds arrows from causes to their effects.
 """
 
-from __future__ import annotations
-
 import html
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

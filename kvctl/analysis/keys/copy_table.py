@@ -1,7 +1,5 @@
 """The table of `kvctl inspect KEY`, which the dashboard also shows."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

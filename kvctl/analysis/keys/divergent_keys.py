@@ -14,8 +14,6 @@ listed only if two of its versions have stayed apart for that long, or if broken
 the nodes that hold one from all the nodes that hold the other.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

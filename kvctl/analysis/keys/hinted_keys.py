@@ -1,7 +1,5 @@
 """The query that lists the keys in one hint queue."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.analysis.merkle.merkle_lookup import AdminQueries

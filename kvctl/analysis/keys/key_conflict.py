@@ -1,7 +1,5 @@
 """The conversion of a read result to the `KeyConflict` that the dashboard shows and records."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion

@@ -11,8 +11,6 @@ Some writes may be missing, because nodes log only a few events per second under
 event files. The history points out such gaps.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence

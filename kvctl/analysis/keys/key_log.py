@@ -7,8 +7,6 @@ Most events of a key name it. Two other kinds matter as well:
   waiting for the key when such a batch arrived, the history says that it is incomplete there.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import insort
 from collections.abc import Iterator

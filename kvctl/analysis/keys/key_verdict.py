@@ -1,7 +1,5 @@
 """One line that sums up how the copies of a key compare."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.engine.key_copies import KeyCopies

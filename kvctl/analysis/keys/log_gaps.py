@@ -1,7 +1,5 @@
 """The evidence in a cluster's event logs that some writes are missing from them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kvctl.text.node_names import join_with_and, sort_names

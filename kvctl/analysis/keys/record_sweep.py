@@ -4,8 +4,6 @@ Each step starts at the same position on every node, and ends where the shortest
 every copy of a key in between is seen in the same step. A small store fits in a single step.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

@@ -8,8 +8,6 @@ n1:1, n1:2             {eggs, milk}            a set
 revision 1, ballot 3   ann                     a proposal for a linearizable key
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

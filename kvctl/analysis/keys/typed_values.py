@@ -1,7 +1,5 @@
 """Explanations of how a read combines the siblings of a counter or a set into one value."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kvctl.analysis.keys.write_clock import Dot

@@ -9,8 +9,6 @@ write that had not seen an earlier epoch is therefore logged with lower counters
 key's clock. `Numbering` converts between the two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec

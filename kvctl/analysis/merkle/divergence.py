@@ -10,8 +10,6 @@ Hashes do not show which replica is behind, so the detector compares the vector 
 of the differing leaves. Every node that it names is behind, but it may miss others that are too.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
@@ -131,7 +129,7 @@ class DivergenceDetector:
             for difference in distinct_samples[:SAMPLES_MAX]:
                 behind = earlier.get(difference) or _find_behind(nodes, difference)
                 self._behind[difference] = behind
-        except (ClusterUnreachableError, InvalidRequestError):
+        except ClusterUnreachableError, InvalidRequestError:
             pass  # A node has just stopped, or no longer has the range. The next check continues.
 
 

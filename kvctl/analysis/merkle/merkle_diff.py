@@ -8,8 +8,6 @@ nodes' responses for that position. A `TreeComparison` holds one `LevelDiff` per
 from the root to the keys of a leaf.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum

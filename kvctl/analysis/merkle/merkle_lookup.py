@@ -6,8 +6,6 @@ a subtree differs exactly when something below it does. That can reveal that the
 subtree which is now equal, although others still differ. The path is then chosen again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce
 from itertools import groupby, pairwise

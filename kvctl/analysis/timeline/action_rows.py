@@ -1,7 +1,5 @@
 """The timeline's rows about actions on nodes, crashes, faults and membership changes."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence

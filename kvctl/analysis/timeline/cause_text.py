@@ -1,7 +1,5 @@
 """The names of causes, and of the phases that they make. The caller must escape them."""
 
-from __future__ import annotations
-
 import math
 
 from kvctl.analysis.timeline.action_rows import (

@@ -5,8 +5,6 @@ the next thing happens to that node. `kvctl down` ends every outage, and is itse
 node is started. Faults outlast it. A wipe is one momentary cause, including its stop and start.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

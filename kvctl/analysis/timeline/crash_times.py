@@ -5,8 +5,6 @@ was dead, cut off or stalled. Such crashes are dated at the last sign of life of
 found dead with them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """The grouping of reports into periods, and the periods of the nodes' `requests_failed` events."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import reduce

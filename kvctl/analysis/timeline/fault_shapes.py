@@ -1,7 +1,5 @@
 """The nodes that a fault's links involve, and the groups that they separate."""
 
-from __future__ import annotations
-
 from kvctl.health.links import Sides, connected_groups
 from kvctl.text.node_names import natural_order
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault

@@ -1,7 +1,5 @@
 """The hint queues, replayed from the nodes' reports of their lengths."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The impact of an incident and of each of its phases, on the clients and on the nodes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ elsewhere, but not a request that never reached it. The cost is therefore what k
 measured, and the nodes' failed attempts are a separate figure that is never called a cost.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import reduce

@@ -4,8 +4,6 @@ A finding is the first wave of one symptom after a cause. Each says who reported
 that the cause brought it about.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

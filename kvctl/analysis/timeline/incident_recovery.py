@@ -1,7 +1,5 @@
 """What the nodes repaired during an incident, and the hints and siblings that it has left."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 

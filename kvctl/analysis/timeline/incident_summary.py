@@ -12,8 +12,6 @@ If there are several causes, they are listed in time order with the detections a
 that had a cost. The totals follow.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from textwrap import TextWrapper

@@ -14,8 +14,6 @@ Incidents do not overlap. Every sample and every event belongs to at most one, a
 exactly one.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field

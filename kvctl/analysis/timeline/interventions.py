@@ -4,8 +4,6 @@ The cluster's own log says what happened and when. The nodes' reports of a fault
 an old log, or if the command was interrupted before it could record the fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter

@@ -8,8 +8,6 @@ reports are therefore replayed through the code of `kvctl status`, and each chan
 is a row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A client reports whole seconds. The second in which a cause begins or ends goes 
 which that cause was in force, because its failures are that cause's.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass, field
 from itertools import pairwise

@@ -4,8 +4,6 @@ Related events share a row (`kvctl.analysis.event_format`). So do rows that diff
 that they are about, which keeps a partition to one page, and the repeated outages of one node.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The cluster's members at an earlier time, traced back from the present ones."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from kvctl.engine.operator_events import ChangeRequested, OperatorRemoved

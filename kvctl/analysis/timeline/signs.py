@@ -1,7 +1,5 @@
 """The signs of an incident: its causes, its symptoms and the work of recovering from it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 A node's opinions end with its process, and do not count while it is paused.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

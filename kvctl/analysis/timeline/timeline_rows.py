@@ -16,8 +16,6 @@ These invariants hold however the faults overlap:
   that a client counted and the attempts that the nodes counted never share or replace a row.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The rebuilds and the streaming of ranges, each from its start to its end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

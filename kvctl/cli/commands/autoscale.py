@@ -1,7 +1,5 @@
 """`kvctl autoscale`: control the autoscaler, which adds and removes nodes based on load."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`kvctl backup`: copy all records of a cluster to a directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

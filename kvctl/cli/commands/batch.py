@@ -1,7 +1,5 @@
 """`kvctl batch`: run many data commands in one process. `batch_line` runs each of them."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, closing, nullcontext
 from pathlib import Path
 from typing import Annotated, BinaryIO

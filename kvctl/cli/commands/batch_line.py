@@ -4,8 +4,6 @@ A line goes through the same parser and command function as a command line. Only
 differs, which borrows the batch's engine and client.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Sequence

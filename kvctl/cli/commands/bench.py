@@ -1,7 +1,5 @@
 """`kvctl bench`: measure a cluster's performance, verifying every response."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, nullcontext
 from typing import Annotated, Any, Literal
 

@@ -4,8 +4,6 @@ The completion scripts invoke `kvctl` with the partial command line in an enviro
 They contain no command names, so they do not need to be reinstalled after an upgrade.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ take effect when each node next starts. An engine without default quorums (Cassa
 setting names, which it validates itself.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """`kvctl conflicts`: list the keys that have siblings."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from kvctl.cli.context import Invocation

@@ -1,7 +1,5 @@
 """`kvctl del`: write a tombstone for each of the given keys, or for every key with a prefix."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from functools import partial

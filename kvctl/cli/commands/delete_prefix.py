@@ -1,7 +1,5 @@
 """`kvctl del --prefix`: delete the keys of a scan as they arrive, in batches of bounded size."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice

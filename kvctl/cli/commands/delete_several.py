@@ -1,7 +1,5 @@
 """`kvctl del KEY KEY...`: pipeline the deletes, and account for every key if some of them fail."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

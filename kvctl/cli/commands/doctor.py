@@ -1,7 +1,5 @@
 """`kvctl doctor`: diagnose problems with clusters, and optionally repair them."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kvctl.api import Cluster

@@ -1,7 +1,5 @@
 """`kvctl down`: stop a cluster, and optionally delete it."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kvctl.cli.confirm import require_name_if_ephemeral, require_named_cluster

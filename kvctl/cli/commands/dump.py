@@ -1,7 +1,5 @@
 """`kvctl dump`: export a stream of records."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`kvctl events`: print the nodes' structured events."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from typing import Annotated, Any

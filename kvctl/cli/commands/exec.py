@@ -1,7 +1,5 @@
 """`kvctl exec`: run another program with the cluster's environment variables set."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

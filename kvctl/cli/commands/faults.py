@@ -4,8 +4,6 @@ Network faults affect messages between nodes, unless `link` names `client` as an
 applies its own faults, persists them across restarts, and removes them when `--for` expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import Annotated
 

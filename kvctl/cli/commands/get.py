@@ -5,8 +5,6 @@ bytes that would break the line are escaped. The command never picks among sibli
 code 6 instead.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """`kvctl get --wait`: poll a key until it exists."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack

@@ -1,7 +1,5 @@
 """`kvctl gossip`: show each node's liveness view."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, product

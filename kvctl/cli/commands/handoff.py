@@ -1,7 +1,5 @@
 """`kvctl handoff`: deliver pending hints now."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kvctl.cli.context import Invocation

@@ -1,7 +1,5 @@
 """`kvctl help`: show or export the manual."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """`kvctl hints`: show the hints stored for unreachable nodes."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from kvctl.cli.context import Invocation

@@ -1,7 +1,5 @@
 """`kvctl incr`: add to a counter, or to the integer in a linearizable key."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 

@@ -1,7 +1,5 @@
 """`kvctl inspect`: show the records that individual nodes hold, without a coordinator."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Annotated

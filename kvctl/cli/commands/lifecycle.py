@@ -4,8 +4,6 @@ Each command returns once its action is complete and lists the affected nodes. N
 already in the requested state are skipped and not listed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated

@@ -8,8 +8,6 @@ request ID. If the outcome is still unknown, `load` reports the record as indete
 safe to load the file again.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import stat

@@ -1,7 +1,5 @@
 """The options of `load` that describe its input."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -8,8 +8,6 @@ A hash of each key's last value is kept in a temporary SQLite database that is d
 process exits, so memory use is bounded regardless of the number of records.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 import time

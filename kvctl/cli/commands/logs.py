@@ -1,7 +1,5 @@
 """`kvctl logs`: print the nodes' text logs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """`kvctl ls`: list the clusters in the home directory."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kvctl.cli.context import Invocation

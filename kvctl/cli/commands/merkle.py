@@ -1,7 +1,5 @@
 """`kvctl merkle`: compare two nodes' Merkle trees without repairing them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`kvctl metrics`: print or serve node metrics, a Grafana dashboard or alerting rules."""
 
-from __future__ import annotations
-
 from errno import EADDRNOTAVAIL
 from functools import partial
 from math import inf

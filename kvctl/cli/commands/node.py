@@ -1,7 +1,5 @@
 """`kvctl node`: membership changes, such as bootstrap, decommission and replacement."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`kvctl nodetool`: run Cassandra's administration tool on a node."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Annotated

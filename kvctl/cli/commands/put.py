@@ -3,8 +3,6 @@
 `put KEY -` reads the value from stdin as raw bytes.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 

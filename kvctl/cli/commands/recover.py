@@ -1,7 +1,5 @@
 """`kvctl recover`: restore the records in `lost+found` that the cluster lacks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """`kvctl repair`: synchronize replicas through anti-entropy exchanges."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """`kvctl reset`: undo every fault between tests, and optionally erase the data."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kvctl.cli.confirm import require_named_cluster

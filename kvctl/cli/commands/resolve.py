@@ -5,8 +5,6 @@ choose. It writes with the causal context of its own read, so any version writte
 survives as a sibling.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

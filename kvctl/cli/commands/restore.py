@@ -1,7 +1,5 @@
 """`kvctl restore`: write the records of a backup to a cluster."""
 
-from __future__ import annotations
-
 import re
 import time
 from pathlib import Path

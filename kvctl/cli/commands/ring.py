@@ -1,7 +1,5 @@
 """`kvctl ring`: show each node's share of the token ring."""
 
-from __future__ import annotations
-
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, Keyspace
 from kvctl.cli.registration import command

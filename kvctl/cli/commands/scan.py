@@ -1,7 +1,5 @@
 """`kvctl scan`: list all keys, or those with a given prefix."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kvctl.cli.context import Invocation

@@ -3,8 +3,6 @@
 The schemas are generated from the Structs, and field docstrings become descriptions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Any
 

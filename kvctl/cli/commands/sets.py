@@ -1,7 +1,5 @@
 """`kvctl set add` and `set rm`: change the elements of a set."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kvctl.cli.context import Invocation

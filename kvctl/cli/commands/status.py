@@ -1,7 +1,5 @@
 """`kvctl status`: the health check, based on processes and responses rather than gossip."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated
 

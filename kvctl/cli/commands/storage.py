@@ -1,7 +1,5 @@
 """`kvctl flush`, `compact` and `salvage`: run a step of the storage engine on demand."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kvctl.cli.context import Invocation

@@ -1,7 +1,5 @@
 """`kvctl timeline`: summarize the incidents, or list the rows, from the cluster's logs."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator, Sequence

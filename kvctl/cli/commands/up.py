@@ -1,7 +1,5 @@
 """`kvctl up`: start a cluster, creating it if it does not exist."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace

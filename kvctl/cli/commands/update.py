@@ -7,8 +7,6 @@ context acts as a condition, and the whole update is retried if the condition fa
 is retried: after an unknown outcome, a retry could apply the update twice.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """`kvctl version`: print the versions of kvctl, its data format and its protocol."""
 
-from __future__ import annotations
-
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl_node import VERSION

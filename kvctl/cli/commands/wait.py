@@ -1,7 +1,5 @@
 """`kvctl wait`: wait until the cluster meets a condition."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated
 
@@ -84,6 +82,6 @@ def _wait_for_cluster(run: Invocation, condition: str) -> float:
 def _exists(engine: Engine) -> bool:
     try:
         engine.running_nodes()
-    except (ClusterNotFoundError, WrongEngineError):  # Another engine's cluster has just appeared.
+    except ClusterNotFoundError, WrongEngineError:  # Another engine's cluster has just appeared.
         return False
     return True

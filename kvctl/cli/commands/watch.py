@@ -14,8 +14,6 @@ If reads see every acknowledged write, `now` in a key's last line is therefore i
 line's `op` is not, because a concurrent put survives a delete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
 from typing import Annotated, NamedTuple

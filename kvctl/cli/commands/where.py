@@ -1,7 +1,5 @@
 """`kvctl where`: show the preference list of a key."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated

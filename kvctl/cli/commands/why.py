@@ -1,7 +1,5 @@
 """`kvctl why`: reconstruct the write history of a key from the events of all nodes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated

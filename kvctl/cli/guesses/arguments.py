@@ -1,7 +1,5 @@
 """Hints for positional arguments that a command does not take."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

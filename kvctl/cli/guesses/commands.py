@@ -1,7 +1,5 @@
 """Hints for unknown commands and subcommands."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from functools import cache

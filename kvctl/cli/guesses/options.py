@@ -1,7 +1,5 @@
 """Hints for unknown options."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

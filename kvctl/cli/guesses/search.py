@@ -5,8 +5,6 @@ A synonym counts slightly less than the word itself. A candidate loses points fo
 name that the query lacks, and for the words of the query that it lacks.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from math import log2

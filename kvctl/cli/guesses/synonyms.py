@@ -4,8 +4,6 @@ Each key is a word that kvctl uses, and its value lists what a user might type i
 need no entry of their own. A synonym of several words prefers the one that is listed first.
 """
 
-from __future__ import annotations
-
 SHOW_WORDS = "show list ls print display view get describe info report see status"
 """Words that ask to look at something. They rule out the commands that would change it."""
 FILLER_WORDS = "cluster kv kvctl db database my do new docker compose kubectl etcdctl ccm admin"

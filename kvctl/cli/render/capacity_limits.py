@@ -4,8 +4,6 @@ A node holds at most one replica of a token range, and a range's replicas are sp
 zones (see `kvctl_node.ring.quota`). A limit is reported only if it changes a share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from fractions import Fraction
 

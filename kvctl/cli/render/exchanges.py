@@ -1,7 +1,5 @@
 """The table of anti-entropy exchanges, which `merkle` and `repair` print."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kvctl.cli.context import Invocation

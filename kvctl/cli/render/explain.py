@@ -4,8 +4,6 @@ Most functions take the document that their command prints as JSON. They yield s
 define the terms and then interpret the numbers for the current cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from kvctl.analysis.diagrams.range_strip import (

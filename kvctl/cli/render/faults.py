@@ -1,7 +1,5 @@
 """Descriptions of the active faults, and of when they expire."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterable
 

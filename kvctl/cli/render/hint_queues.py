@@ -1,7 +1,5 @@
 """The table of hint queues, which `hints` and `handoff` print."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kvctl.cli.context import Invocation

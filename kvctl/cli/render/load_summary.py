@@ -1,7 +1,5 @@
 """Reporting for `load` and `restore`: rejected records, the summary and the exit code."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterator

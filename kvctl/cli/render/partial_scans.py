@@ -1,7 +1,5 @@
 """The `--partial` option of `scan` and `conflicts`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated

@@ -1,7 +1,5 @@
 """The note about a cluster's linearizable keys, which `up` and `status` print."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -1,7 +1,5 @@
 """The notes of `ring` and `where` about unresponsive nodes and unavailable keyspaces."""
 
-from __future__ import annotations
-
 from kvctl.cli.context import Invocation
 from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.capabilities import Capability

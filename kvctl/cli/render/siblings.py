@@ -1,7 +1,5 @@
 """Human-readable output for write results, siblings and vector clocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path

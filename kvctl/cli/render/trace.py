@@ -17,8 +17,6 @@ reading of the client's wall clock converts them to absolute times. Spans from d
 therefore line up even if the nodes' wall clocks are skewed.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

@@ -1,7 +1,5 @@
 """The steps that `get`, `put`, `del` and `incr` add for `--explain`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Everything that is known about one finished request."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """The outcome of a request, and what the replies that it received leave open."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kvctl.analysis.keys.typed_values import explain_parts

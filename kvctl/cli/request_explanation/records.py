@@ -1,7 +1,5 @@
 """Descriptions of the records that replicas returned, in comparison with the result of a read."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from kvctl.terminal.output import escape_line

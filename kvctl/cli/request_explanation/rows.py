@@ -1,7 +1,5 @@
 """One row for each replica: whether it counted toward a quorum, and what it did."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

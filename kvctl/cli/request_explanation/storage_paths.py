@@ -4,8 +4,6 @@ Each node reports what it did for this request, so nothing is read a second time
 that reports none is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 

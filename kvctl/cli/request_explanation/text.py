@@ -1,7 +1,5 @@
 """The layout of an explanation: an introduction, one row per replica, and the outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from kvctl.cli.render.trace import is_coordination

@@ -1,7 +1,5 @@
 """Reading the event log of one node without a gap."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import closing

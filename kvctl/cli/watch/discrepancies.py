@@ -1,7 +1,5 @@
 """Warnings that the lines of a watch do not match the stored keys."""
 
-from __future__ import annotations
-
 import time
 from typing import NamedTuple
 

@@ -18,8 +18,6 @@ Invariants:
   are erased (see `kvctl.cluster.lifecycle.erasures`).
 """
 
-from __future__ import annotations
-
 import re
 import threading
 import time

@@ -1,7 +1,5 @@
 """The lines and warnings that `kvctl watch` prints."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -8,8 +8,6 @@ Each node's events keep their order, because a position is a prefix of each log.
 can be acknowledged in an order that contradicts causality, and timestamps then decide as well.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator
 

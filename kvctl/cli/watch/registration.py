@@ -1,7 +1,5 @@
 """Registering a watch with the nodes (see `kvctl_node.runtime.watched_prefixes`)."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import uuid

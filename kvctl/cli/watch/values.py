@@ -1,7 +1,5 @@
 """Reading the current values of changed keys, and checking them against the reported writes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import takewhile

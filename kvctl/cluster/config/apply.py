@@ -12,8 +12,6 @@ replicas and their data would have to move first.
 Changing an autoscaler setting starts or stops the autoscaler as needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

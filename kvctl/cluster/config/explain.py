@@ -14,8 +14,6 @@ the primary replicas are reachable. Source: DeCandia et al., "Dynamo: Amazon's H
 Key-value Store", SOSP 2007, sections 4.5 and 4.6.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """The explanation of quorum overlap, in its own module so that `get --explain` loads quickly."""
 
-from __future__ import annotations
-
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import uses_r_and_w
 from kvctl_node.config import ClusterConfig

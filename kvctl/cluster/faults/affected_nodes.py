@@ -3,8 +3,6 @@
 Used in a `with` block, the result undoes the fault on exit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Self

@@ -5,8 +5,6 @@ A node compensates for a step in its own clock until it has measured the clocks 
 wrong for a few gossip rounds after the fault is healed, and so would the expiry of a new value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from kvctl.cluster.monitoring.admin_client import AdminClient

@@ -3,8 +3,6 @@
 These functions return hidden faults in full, so their results are not for display.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from pathlib import Path
@@ -50,7 +48,7 @@ def read_faults(path: Path) -> tuple[LinkFault, ...]:
     """Return the faults in a file. Like the node, treat a missing or corrupt file as empty."""
     try:
         return decode_faults(path.read_bytes())
-    except (FileNotFoundError, InvalidRequestError):
+    except FileNotFoundError, InvalidRequestError:
         return ()
     except OSError as error:
         raise HomeError(f"cannot read {path}: {error.strerror}") from error

@@ -6,8 +6,6 @@ direction in which the fault covers every node, as `client>*` and `*>client` do.
 A gateway displays no faults, so it is not told that one is hidden, and may run any release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any

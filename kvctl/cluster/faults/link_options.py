@@ -1,7 +1,5 @@
 """The options of `Cluster.link`: the fields of `FaultOptions`, or their command-line forms."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, get_type_hints
 

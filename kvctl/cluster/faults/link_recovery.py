@@ -6,8 +6,6 @@ that response can arrive in time are awaited. A node also avoids a peer that it 
 wait includes the peer's pace, unless a remaining fault slows that link or either disk.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence

@@ -5,8 +5,6 @@ end that process. A command that is about to change the node's record looks firs
 commands that show the nodes or their events.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

@@ -10,8 +10,6 @@ These invariants follow:
 * A process has at most one `node_crashed` event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec

@@ -5,8 +5,6 @@ appended before the ledger is replaced, so an interruption can repeat an event b
 new ledger is written first, or every command would repeat the events for as long as a disk is full.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """What starting or resuming nodes does about those that a force-removal has blocked."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from kvctl.cluster.membership.blocking import release_nodes, stuck_nodes

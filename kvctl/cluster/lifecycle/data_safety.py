@@ -1,7 +1,5 @@
 """The checks and warnings that keep a starting node from losing data unnoticed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from os import geteuid
 from os.path import exists, lexists

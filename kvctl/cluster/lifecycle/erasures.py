@@ -3,8 +3,6 @@
 Such keys get no event, so `kvctl watch` fails when the record changes. It survives a reset.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl.errors import HomeError

@@ -9,8 +9,6 @@ lies among the nodes that are discarded or already lack data (see `WriteQuorums`
 cannot report corruption, so its checksums are verified before it counts as intact.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from os.path import lexists

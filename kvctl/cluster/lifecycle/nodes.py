@@ -11,8 +11,6 @@ identify two values, and an acknowledged write would be lost. kvctl therefore re
 actor epoch from the disk before deleting it, and passes that epoch to the node at startup.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 import time

@@ -17,8 +17,6 @@ The cluster keeps its ID, keys and ports, so existing clients reconnect as after
 epochs keep growing, so a causal context from before the reset cannot supersede a later write.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """`kvctl salvage` for a node that cannot start. A running node handles the command itself."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.cluster.lifecycle.data_safety import check_permissions

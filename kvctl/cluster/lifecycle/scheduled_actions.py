@@ -6,8 +6,6 @@ pause. The pause ends after ten seconds even if no kvctl command is running by t
 records the pending actions. If the process is killed, `doctor` reports the action as overdue.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

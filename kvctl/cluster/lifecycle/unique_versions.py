@@ -9,8 +9,6 @@ Under traffic, a node's page can predate a write, and the write can still be in 
 nodes are therefore asked for the key again before it counts.
 """
 
-from __future__ import annotations
-
 import heapq
 import time
 from collections.abc import Collection, Generator, Iterator, Sequence

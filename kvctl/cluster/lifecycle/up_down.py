@@ -5,8 +5,6 @@ leaves no directory behind if the cluster cannot be created. If it gives up on t
 it also stops the processes that it has started.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -301,5 +299,5 @@ def _load_if_usable(directory: ClusterDirectory) -> ClusterConfig | None:
         return directory.load()
     except NewerFormatError:
         raise
-    except (ConfigError, CopiedClusterError):
+    except ConfigError, CopiedClusterError:
         return None

@@ -4,8 +4,6 @@ Every code path that starts a node runs this check. `kvctl_node.storage.migratio
 steps, and explains why they can be interrupted safely at any point.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import time

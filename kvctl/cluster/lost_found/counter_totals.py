@@ -1,7 +1,5 @@
 """The totals that `kvctl recover` shows for a counter that it cannot restore."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

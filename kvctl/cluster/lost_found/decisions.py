@@ -13,8 +13,6 @@ versions. The decision takes four steps:
 The table follows the recovery cases in TigerBeetle's `src/vsr/journal.zig`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from enum import Flag, auto

@@ -5,8 +5,6 @@ because a comparison cannot prove that one is redundant: it skips corrupt record
 lost key for a deleted one.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from functools import partial

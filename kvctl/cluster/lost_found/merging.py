@@ -5,8 +5,6 @@ again, and a node that was restored together with its home can reuse dots. One c
 includes another only if their timestamps agree (`includes`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import reduce
 from itertools import permutations

@@ -1,7 +1,5 @@
 """A comparison of `lost+found` with the cluster, which can restore what the cluster lacks."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

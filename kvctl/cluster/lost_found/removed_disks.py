@@ -4,8 +4,6 @@ The user has declared them lost, so they count as a problem only after the user 
 `lost+found`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ It supersedes the versions that were just read, so a concurrent write survives. 
 covers the saved dots, which marks them as seen for the next run and after the next loss.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kvctl.cluster.lost_found.merging import Saved

@@ -4,8 +4,6 @@ The clock of any other key shows that it has seen the saved versions, but a revi
 line has a key in hex, and then `@` and the time of the recovery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The records in `lost+found`, as one stream of keys with their copies from all entries."""
 
-from __future__ import annotations
-
 import base64
 import heapq
 import os

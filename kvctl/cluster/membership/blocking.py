@@ -35,8 +35,6 @@ A *disregarded* disk is a different matter. The node itself detects that a newer
 what it did (`kvctl_node.topology.transitions.disregards`), whether or not it has a record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 

@@ -11,8 +11,6 @@ steps are undone by an opposite change, which is derived from the `ChangeRecord`
 The record stays until that has succeeded, so a failed or interrupted rollback can be repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kvctl.client.outcome import has_cause

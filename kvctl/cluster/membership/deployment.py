@@ -4,8 +4,6 @@ The rest of this package makes the decisions and performs no I/O of its own, so 
 run it unchanged. `local_deployment` is the implementation for real processes.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence

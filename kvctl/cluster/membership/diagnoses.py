@@ -1,7 +1,5 @@
 """What `kvctl doctor` reports about an interrupted membership change, and how it fixes that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 

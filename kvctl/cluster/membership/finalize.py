@@ -13,8 +13,6 @@ node may hold the only copy of a record, so its directory is moved aside. So is 
 that joined on the losing side of a split.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 

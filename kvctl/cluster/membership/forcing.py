@@ -7,8 +7,6 @@ and has the next forced topology jump past that epoch too.
 The caller must hold the cluster's lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
@@ -58,7 +56,7 @@ def force_topology(
     registry.record_cluster(replace(run, forced_epoch=forced_epoch(above)))
     try:
         response = nodes.query({first: request}, LOST).get(first)
-    except (InvalidRequestError, UnavailableError):
+    except InvalidRequestError, UnavailableError:
         registry.record_cluster(run)  # Otherwise, retries would use up the 32-bit ring epochs.
         raise
     nodes.query(dict.fromkeys(others, request), LOST, may_refuse=True)

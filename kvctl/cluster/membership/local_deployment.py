@@ -4,8 +4,6 @@ A new node gets ports, an encryption key and an entry in `cluster.json`. Its pro
 the topology lists it, so that it can report its disk UUID, but it serves no requests yet.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

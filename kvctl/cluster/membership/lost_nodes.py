@@ -9,8 +9,6 @@ topology would outrank the result of a vote, and reverse the removal if such a n
 The remaining nodes therefore force a later one, as soon as they have nothing else to decide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from kvctl.cluster.membership.blocking import block_nodes

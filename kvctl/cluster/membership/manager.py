@@ -1,7 +1,5 @@
 """The entry point for `kvctl node`: bootstrap, decommission, replace and reweight nodes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 

@@ -9,8 +9,6 @@ One write to the record releases the blocked nodes, blocks the others, and marks
 command is interrupted after it, the disks move before their nodes are started or discarded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -7,8 +7,6 @@ The amount of data left to stream is an estimate, which assumes that all token r
 same number of keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 

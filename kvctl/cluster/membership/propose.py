@@ -8,8 +8,6 @@ change is rejected during planning, before anything is started. If a later step 
 steps are undone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack, suppress
 

@@ -9,8 +9,6 @@ replicas are therefore not counted even if they already hold some data, so the l
 underestimated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient

@@ -9,8 +9,6 @@ kvctl's connections bypass injected faults, so if every node responds, it knows 
 topology, and has the disks admitted to it without a vote.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 

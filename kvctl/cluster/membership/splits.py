@@ -8,8 +8,6 @@ are equal or adjacent, neither side yields, and kvctl has to break the *tie* (se
 Only a contradiction between two topologies counts as a split, so a node that lags never does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ rejection is raised as the error type that the node specified, and an undecodabl
 `ProtocolError`. Arguments and responses are Structs from `kvctl_node.protocol.admin_messages`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import msgspec

@@ -5,8 +5,6 @@ share a client request loop and one deadline, so any number of hung nodes costs 
 The result is None for a node that does not respond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 

@@ -5,8 +5,6 @@ probe is an expired read of the empty key, which a node rejects at once. It need
 statistic or `--first` counts it. It is repeated until the timeout, so a slow or lossy link passes.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from contextlib import suppress

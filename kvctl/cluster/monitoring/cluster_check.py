@@ -1,7 +1,5 @@
 """A poll of any engine's nodes and its assessment, for `kvctl status` and `Cluster.status`."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec import UNSET

@@ -6,8 +6,6 @@ nodes. Only a request reveals that. The probes need no credentials, and read or 
 A gateway cannot tell a probe from an application, so it is not probed during a client fault.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 from typing import Any, Final
@@ -65,6 +63,6 @@ def _any_node_responds(directory: ClusterDirectory) -> bool:
     with Client(directory.load(), directory.keys, timeout_s=_NODE_TIMEOUT_S) as client:
         try:
             client.describe()
-        except (UnavailableError, ClusterUnreachableError):
+        except UnavailableError, ClusterUnreachableError:
             return False
     return True

@@ -6,8 +6,6 @@ more time, a paused one does not, and one that is down is read from its files (`
 A copied cluster is read only from its files, because its ports and keys lead to the original.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext

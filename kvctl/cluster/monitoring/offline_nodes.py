@@ -1,7 +1,5 @@
 """What `inspector` can learn about nodes that do not answer, from their processes and files."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator, Sequence

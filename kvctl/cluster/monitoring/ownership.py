@@ -1,7 +1,5 @@
 """Ring ownership and key placement, as printed by `kvctl ring` and `kvctl where`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 from msgspec import UNSET
@@ -36,7 +34,7 @@ def fetch_ring(config: ClusterConfig, connect: Callable[[], Client]) -> Descript
     try:
         with connect() as client:
             return fetch_description(client)
-    except (ClusterUnreachableError, UnavailableError):
+    except ClusterUnreachableError, UnavailableError:
         if config.members_changed:
             raise
         return None

@@ -1,7 +1,5 @@
 """The `Ring` of a cluster of kvctl's own nodes, whether real or simulated."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -4,8 +4,6 @@
 over which they collect the same `NodeReply` from each node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import UNSET

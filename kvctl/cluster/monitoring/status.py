@@ -13,8 +13,6 @@ reported epoch if no node responds.
 Any command can run the health check at any time, because it takes no lock and writes nothing.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 

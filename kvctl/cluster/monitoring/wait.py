@@ -14,8 +14,6 @@ requests in flight. `ready` and `converged` therefore first wait for the probes 
 for as long as the timeout allows.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import combinations

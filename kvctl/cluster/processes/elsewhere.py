@@ -1,7 +1,5 @@
 """The built-in engine's processes in other PID namespaces. See `kvctl.processes.presence`."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from contextlib import suppress
 from pathlib import Path

@@ -6,8 +6,6 @@ nodes on Ctrl-C, SIGTERM or SIGHUP. It exits if another command stops the cluste
 the cluster only if it created or started it.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable, Iterator

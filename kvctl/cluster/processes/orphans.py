@@ -13,8 +13,6 @@ there. kvctl stops only processes that belong to no cluster on disk, or to the c
 command targets.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -54,7 +52,7 @@ def owning_directory(node: NodeProcess) -> ClusterDirectory | None:
         try:
             if directory.exists() and node.cluster_id in ("", directory.load_copy().cluster_id):
                 return directory
-        except (StoreError, OSError):
+        except StoreError, OSError:
             return directory
     return None
 

@@ -9,8 +9,6 @@ A leaving node counts like any other member until its removal is complete, becau
 moving range needs a quorum of the old replicas too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ CPU time both have a quadratic term. The estimates are fitted to the results of
 `python -m tests.benchmarks.scale`. Machines differ, so they cause only warnings.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from pathlib import Path
@@ -75,7 +73,7 @@ def _read_limit(path: Path) -> list[int]:
     """Return the numbers in a cgroup file, or none if it is missing or says `max`."""
     try:
         return [int(word) for word in path.read_text().split()]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

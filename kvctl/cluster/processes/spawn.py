@@ -7,8 +7,6 @@ cluster directory, off the module path. `readiness` waits until the node is serv
 On Linux, several nodes are forked together from `kvctl_node.launcher`, with the same command lines.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

@@ -6,8 +6,6 @@ and the shell runs `kvctl down --purge` for each cluster. After a normal exit, t
 nothing to do.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

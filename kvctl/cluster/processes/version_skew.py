@@ -6,8 +6,6 @@ they have all been restarted, kvctl starts no node beside them, and changes none
 settings or members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import psutil

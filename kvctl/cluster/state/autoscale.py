@@ -1,7 +1,5 @@
 """The autoscaler's saved state, for `kvctl autoscale status` and for the next worker."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

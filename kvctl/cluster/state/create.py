@@ -4,8 +4,6 @@ A cluster exists as soon as `cluster.json` does. A crash before that leaves an i
 which `doctor` reports and the next `up` with that name completes.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import uuid
 

@@ -7,8 +7,6 @@ Invariant: a node of a persistent cluster starts with `os` only if the marker ex
 always written after `cluster.json`, so a crash between the two errs toward `fsync`.
 """
 
-from __future__ import annotations
-
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.config_diff import DURABILITY, with_setting
 from kvctl.paths import ClusterDirectory, write_private_file

@@ -5,8 +5,6 @@ to the run state is written before the next step. If a command dies partway thro
 therefore reflects what it had done so far.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
@@ -267,7 +265,7 @@ class LockedState:
         try:
             with AdminConnections(self.config, self.directory.keys) as connections:
                 return connections.query_status(running, timeout_s=_REQUEST_TIMEOUT_S)
-        except (ConfigError, OpenFilesError):
+        except ConfigError, OpenFilesError:
             return {}  # stopping and killing use signals, so they work without a connection
 
 

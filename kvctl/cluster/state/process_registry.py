@@ -18,8 +18,6 @@ The rollback journal is kept between transactions (`journal_mode=PERSIST`). A tr
 no new disk space, so nodes can be stopped and wiped on a full disk.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -5,8 +5,6 @@ that it stops or faults that it adds. The dashboard can therefore display it, pr
 (`predict_quorum_loss`), run it in a thread and undo it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -9,8 +9,6 @@ Every argument either has its effect or is refused. None is ignored, and whateve
 refused here too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from os import fsdecode

@@ -3,8 +3,6 @@
 A menu also shows the full text of a truncated row, so it may have no items at all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The action behind `:doctor`, which lists one cluster's problems with their remedies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING

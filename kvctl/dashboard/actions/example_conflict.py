@@ -1,7 +1,5 @@
 """The action that creates siblings on a new key, for a user who wants to see a conflict."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Actions that inject and heal faults."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Actions for the `put`, `get`, `del`, `incr` and `set` commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from os import fsdecode
 from typing import TYPE_CHECKING, Any

@@ -4,8 +4,6 @@ Resolving a key replaces its siblings with a single value. To overwrite only the
 user saw, the key is read again, checked, and written with the causal context of that read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, NamedTuple

@@ -4,8 +4,6 @@ The first three move data, so they take two steps: the cluster computes a plan, 
 committed once the user confirms it. To decommission or wipe a node, the user must type its name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple

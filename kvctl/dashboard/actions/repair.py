@@ -1,7 +1,5 @@
 """Actions that compare and repair replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The action behind `:reset`, which ends every fault and outage, and keeps the data."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kvctl.cli.context import WAIT_TIMEOUT_S

@@ -6,8 +6,6 @@ Undo writes the old values back as siblings, but clients may have read the resol
 meantime.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The action that adds sample keys, for a user whose Merkle trees are almost empty."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The keys that change the cluster, each of which builds a command from the selection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple

@@ -3,8 +3,6 @@
 A definition's module is imported when the command is first used, which keeps startup fast.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from inspect import Signature

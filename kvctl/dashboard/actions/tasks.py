@@ -6,8 +6,6 @@
 Each task has its own thread and engine, so it does not hold up the queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -4,8 +4,6 @@ A change stays on the stack until its undo has succeeded, or can never succeed. 
 failing, the user can skip it to reach the older changes, which may be the cause of the failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Area charts drawn with block characters, which have eight levels per cell."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.dashboard.charts.sparkline import BLOCKS

@@ -1,7 +1,5 @@
 """Line charts drawn with braille characters, which have two by four dots per cell."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -18,8 +18,6 @@ their first replica and then by the others. Each node gets one arc, and a dead n
 a few contiguous segments of the other arcs.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Sparklines drawn with block characters, and heartbeat traces."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import cycle
 

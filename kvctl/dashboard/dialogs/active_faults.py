@@ -1,7 +1,5 @@
 """The list of active network faults in the partition and link dialogs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from rich.text import Text

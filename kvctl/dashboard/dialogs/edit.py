@@ -1,7 +1,5 @@
 """A dialog for editing a multi-line value, which saves exactly the characters that it was given."""
 
-from __future__ import annotations
-
 import unicodedata
 from typing import ClassVar
 

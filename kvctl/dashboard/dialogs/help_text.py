@@ -1,7 +1,5 @@
 """The contents of the help dialog: what the page shows, its keys, and the commands."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice

@@ -3,8 +3,6 @@
 The form builds a `kvctl link` command, which is validated after every key press.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import ClassVar, NamedTuple
 

@@ -6,8 +6,6 @@ nodes, and the dashboard keeps the same letters and colors once the partition is
 preview uses the same sentences as the confirmation dialog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from string import ascii_uppercase

@@ -9,8 +9,6 @@
 A node keeps its row when it changes sides, so nothing else moves under the mouse pointer.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from rich.style import Style

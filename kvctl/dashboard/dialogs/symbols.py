@@ -1,7 +1,5 @@
 """The symbols on each page, which the help explains. A meaning must fit on one line."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

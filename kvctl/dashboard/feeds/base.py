@@ -5,8 +5,6 @@ a sink, which must not block. A feed that fails raises `FeedError`, and the dash
 view as stale.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from pathlib import Path

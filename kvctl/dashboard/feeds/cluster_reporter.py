@@ -4,8 +4,6 @@ The configuration determines the ring only until the membership first changes. A
 computed from it is a placeholder, which is marked as such until a node has described the real one.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

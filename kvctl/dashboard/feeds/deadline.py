@@ -7,8 +7,6 @@ dashboard was not watching, and uses up only a little of the deadline.
 The steps start short and double, which bounds the lag that can hide in a round-trip time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from types import TracebackType
 from typing import Self

@@ -1,7 +1,5 @@
 """The live feed's checks for divergent replicas, which run only while some Merkle roots differ."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

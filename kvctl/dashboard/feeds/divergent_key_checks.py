@@ -1,7 +1,5 @@
 """The live feed's search for divergent keys, which runs only while a replica lacks some write."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import TYPE_CHECKING

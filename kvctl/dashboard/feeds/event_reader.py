@@ -7,8 +7,6 @@ A reset keeps the cluster's ID, but the nodes number their events from the start
 file nor a subscription repeats an event, so a newer event with an earlier number reveals the reset.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing

@@ -14,8 +14,6 @@ sets the schedule.
 The feed never modifies the cluster. All of its sockets are opened and closed inside `run`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import closing

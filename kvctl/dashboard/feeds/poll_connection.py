@@ -4,8 +4,6 @@ It is reopened before a poll instead of by ZeroMQ, because a node may come back 
 Unix socket.
 """
 
-from __future__ import annotations
-
 import zmq
 import zmq.asyncio
 

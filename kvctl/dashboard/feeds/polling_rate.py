@@ -5,8 +5,6 @@ after an idle period triggers an immediate poll. A large cluster is polled less 
 response describes every node.
 """
 
-from __future__ import annotations
-
 import math
 
 from kvctl.analysis.cluster_view.observation import NodeResponse

@@ -5,8 +5,6 @@ belongs to that process. If it does not, the node may be running under another P
 reads the command line of every process, so searches are rate limited.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 
@@ -46,7 +44,7 @@ class ProcessLookup:
     def _process(self, node: str) -> ProcessInfo:
         try:
             run = self._registry.read(self._directory.name)
-        except (RegistryError, LockedError):
+        except RegistryError, LockedError:
             return ProcessInfo(ProcessStatus.RUNNING)  # all that is known is that it is silent
         found = locate_processes(self._directory, run, [node], search=self._search)
         state = process_state(found.get(node))

@@ -11,8 +11,6 @@ because polling is already rate limited. Each line is written with a single syst
 truncated recording is readable up to its last complete line.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

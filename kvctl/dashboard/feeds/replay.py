@@ -5,8 +5,6 @@ observations. A seek replays from the last checkpoint before the target. Checkpo
 because views share their unchanged parts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A feed that surveys a cluster at a fixed interval, from a background thread."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

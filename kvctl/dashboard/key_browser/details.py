@@ -1,7 +1,5 @@
 """The description of one key: its versions, vector clock, replicas and write history."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 

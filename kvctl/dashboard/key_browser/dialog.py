@@ -3,8 +3,6 @@
 Requests run one at a time in a worker thread, in the order of the key presses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

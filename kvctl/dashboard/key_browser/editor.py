@@ -1,7 +1,5 @@
 """The key browser's editor, which adds a TTL field to the value editor."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from rich.text import Text

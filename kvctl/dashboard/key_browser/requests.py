@@ -4,8 +4,6 @@ A scan returns keys in token order, so a listing must read them all before it ca
 page. It stops at a limit, which keeps the browser responsive however large the store is.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from bisect import bisect_left

@@ -4,8 +4,6 @@ An edit is sent as the difference from the version that was displayed. The key t
 type and its expiry, and concurrent updates are not overwritten.
 """
 
-from __future__ import annotations
-
 from kvctl.client import GetResult, KeyValueClient, PutResult
 from kvctl.text.command_hints import Remedy
 from kvctl_node.causality.crdt import parse_integer

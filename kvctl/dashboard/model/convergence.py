@@ -1,7 +1,5 @@
 """Whether the replicas have the same data now, according to their roots and the latest check."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from enum import Enum, auto

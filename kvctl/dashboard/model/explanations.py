@@ -7,8 +7,6 @@
 * Why do some nodes run a different version of kvctl, and how are they upgraded?
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Short descriptions of injected faults, and of the nodes that they affect."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from string import ascii_uppercase
 

@@ -1,7 +1,5 @@
 """The hint queues of a view, each with its depth and the reason that it is or is not draining."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The faults and recoveries that label the time axis of a load chart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView, StateChange

@@ -1,7 +1,5 @@
 """What a view alone says about one key: its place on the ring, and what was observed of it."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.observation import KeyConflict

@@ -1,7 +1,5 @@
 """What is wrong with the requests right now, which gives the load page its badge."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView

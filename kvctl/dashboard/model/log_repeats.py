@@ -1,7 +1,5 @@
 """Collapsing of repeated log entries, so that a flood of one message does not hide the others."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import NamedTuple

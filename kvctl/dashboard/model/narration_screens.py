@@ -4,8 +4,6 @@ A step is some text, followed by commands that each have their output. Every scr
 text, and shows the command of any output that is on it.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Sequence

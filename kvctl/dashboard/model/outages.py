@@ -1,7 +1,5 @@
 """Why a node does not respond, and the keys and commands that bring it back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

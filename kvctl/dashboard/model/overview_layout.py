@@ -6,8 +6,6 @@ order of importance, so the recent requests are the first to give way, and the s
 one line each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The explanation of a write that times out because the nodes have yet to detect a partition."""
 
-from __future__ import annotations
-
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.text.command_hints import JoinedHints

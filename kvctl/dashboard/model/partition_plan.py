@@ -6,8 +6,6 @@ can then be toggled, for example to make a one-way cut. Plans are immutable: eve
 new plan, whose effects the dashboard can preview.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import permutations
 from random import Random

@@ -1,7 +1,5 @@
 """What the Merkle roots in the latest polls say about each pair of nodes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from functools import lru_cache

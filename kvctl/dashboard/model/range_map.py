@@ -1,7 +1,5 @@
 """The role of each token range for one node, and the size of a grid that shows all ranges."""
 
-from __future__ import annotations
-
 from collections import Counter
 from enum import Enum
 from functools import lru_cache

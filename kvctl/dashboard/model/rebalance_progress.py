@@ -1,7 +1,5 @@
 """Streaming progress during a topology change."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView

@@ -1,7 +1,5 @@
 """The rebuilds, joins and repairs that are running in a cluster, or that ran most recently."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The clockwise walk from a key's token to its primary replicas and fallback nodes."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import serving_nodes

@@ -1,7 +1,5 @@
 """Abbreviation of keys that do not fit, including the long keys of the background traffic."""
 
-from __future__ import annotations
-
 import re
 from secrets import token_hex
 

@@ -8,8 +8,6 @@ comes from the event log, and is unknown if its write was not logged:
     n4  ·            n4  ◆            common ancestor {n1:1}
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import reduce

@@ -1,7 +1,5 @@
 """The view of a series of surveys, and the values derived from consecutive ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 from typing import Literal

@@ -5,8 +5,6 @@ are spread evenly over the buckets that it overlaps, so a bucket can have any du
 percentiles come from their merged histograms. Clients report only a p99, and the highest counts.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Long values often share their beginning, so the excerpts move to where the value
 that leaves two excerpts alike, as trailing spaces do, each value gets a number.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise

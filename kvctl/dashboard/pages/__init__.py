@@ -8,8 +8,6 @@ A page's module is imported when the page is created. For every page except the 
 happens after the first frame (see `kvctl.dashboard.navigator`).
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING
 

@@ -10,8 +10,6 @@ A page requests changes to the cluster through `host`, and fetches page-specific
 and `receive_lookup`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, cast
 

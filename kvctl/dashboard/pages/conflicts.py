@@ -4,8 +4,6 @@ It also lists the divergent keys, whose concurrent versions have not met. Those 
 yet, because no coordinator can read all of their versions.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator
 

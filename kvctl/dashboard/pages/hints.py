@@ -1,7 +1,5 @@
 """The hints page, which shows each hinted handoff queue, and the keys in the selected one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

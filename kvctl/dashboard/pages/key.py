@@ -4,8 +4,6 @@ The copies and the history come from a lookup. A replay has no lookups, and Cass
 report its copies, so there the page shows what the view says about the key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import ClassVar

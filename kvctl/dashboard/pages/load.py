@@ -1,7 +1,5 @@
 """The load page, which shows how requests fared during faults, and autoscaling."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from textual.app import ComposeResult

@@ -1,7 +1,5 @@
 """The logs page, which shows one node's log or all logs merged by time."""
 
-from __future__ import annotations
-
 from collections import deque
 from datetime import datetime
 

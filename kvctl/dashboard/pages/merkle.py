@@ -1,7 +1,5 @@
 """The Merkle page, which shows which pairs of nodes are in sync and draws their Merkle trees."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The nodes page, which lists all nodes with their load and shows one node in detail."""
 
-from __future__ import annotations
-
 from textual.app import ComposeResult
 from textual.containers import Container
 

@@ -1,7 +1,5 @@
 """The overview page: the ring, nodes, gossip, faults and requests, and summaries of three pages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING

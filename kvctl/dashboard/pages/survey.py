@@ -1,7 +1,5 @@
 """The pages that display surveys, and a placeholder for pages that an engine cannot support."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The timeline page, which summarizes an incident above a space-time diagram of all events."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 

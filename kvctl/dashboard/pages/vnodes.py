@@ -1,7 +1,5 @@
 """The virtual nodes page, which shows the token ranges that one node replicates."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from rich.text import Text

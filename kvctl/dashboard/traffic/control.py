@@ -3,8 +3,6 @@
 A: get ✓✗✓✓ put ✓✓✓✓ │ B: get ✗✓✗✗ put ✓✓?✓
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Mapping

@@ -15,8 +15,6 @@ resolve it, so the final delete reads the key to find the versions that no clien
 A linearizable key needs no context, and one would make each write conditional on the previous one.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress

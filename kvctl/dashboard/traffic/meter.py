@@ -1,7 +1,5 @@
 """The totals of all clients of the background traffic, in the form that a benchmark reports."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

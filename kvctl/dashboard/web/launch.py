@@ -4,8 +4,6 @@
 WebSocket. `origin_policy` controls access. These dashboards are read-only by default.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

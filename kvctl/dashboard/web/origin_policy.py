@@ -10,8 +10,6 @@ localhost. Therefore:
 * The page may not load anything from other servers, even fonts, and other pages may not frame it.
 """
 
-from __future__ import annotations
-
 import re
 from html import escape
 from importlib.resources import files

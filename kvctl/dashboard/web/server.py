@@ -3,8 +3,6 @@
 This module requires the optional `textual-serve` package.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

@@ -5,8 +5,6 @@ ask the tab to quit. Output is therefore written by a separate thread, so that i
 event loop, and the end of the input quits the application.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

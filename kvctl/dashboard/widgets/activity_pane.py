@@ -1,7 +1,5 @@
 """A pane that lists the latest events about one topic, such as hints."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from rich.text import Text

@@ -1,7 +1,5 @@
 """Word wrapping that keeps a command in backticks on one line, so that it can be copied."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The autoscaler's state: the load against its thresholds, and its next step."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from kvctl.cluster.state.autoscale import AutoscaleDocument

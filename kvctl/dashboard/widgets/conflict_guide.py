@@ -1,7 +1,5 @@
 """Guidance for the conflicts page: how siblings arise, and what each resolution would write."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.text import Text

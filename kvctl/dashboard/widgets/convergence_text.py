@@ -1,7 +1,5 @@
 """The sentences that say whether the replicas agree, and what repairs them if they do not."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from kvctl.dashboard.model.convergence import SyncState

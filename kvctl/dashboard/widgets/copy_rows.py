@@ -6,8 +6,6 @@ versions, every node gets just a summary, and each version is listed once at the
 stay in view.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Text about the keys whose concurrent versions have not met, for the conflicts page and pane."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion

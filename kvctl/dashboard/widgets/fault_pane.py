@@ -4,8 +4,6 @@ n6    4s  process exited                                :start n6
 f1   27s  partition  A: n3,n4,n5 | B: n1,n2             :heal f1
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

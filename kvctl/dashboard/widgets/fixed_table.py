@@ -13,8 +13,6 @@ Dragging the mouse marks whole rows for Ctrl-C to copy. Textual's own text selec
 because it refers to screen positions, whose rows can change at any time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from itertools import accumulate, pairwise, zip_longest

@@ -7,8 +7,6 @@ The positions of the global keys depend only on the screen size, so they stay in
 changes. The page's own keys follow the separator. Keys that do not fit are left to the help dialog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 

@@ -7,8 +7,6 @@ The colors are the dark theme's, which `kvctl.dashboard.themes` translates for t
 adapted from Okabe and Ito's palette, so that protanopes and deuteranopes can tell them apart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.health.node_states import Condition

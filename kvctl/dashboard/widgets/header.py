@@ -1,7 +1,5 @@
 """The header line: the freshness of the view, what is wrong, and the settings if they fit."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 

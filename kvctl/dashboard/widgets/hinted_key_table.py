@@ -1,7 +1,5 @@
 """The table of the keys in one hint queue."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from textual.actions import SkipAction

@@ -1,7 +1,5 @@
 """The pane that shows the history of a key, and follows its end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import ClassVar
 

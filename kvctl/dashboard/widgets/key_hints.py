@@ -1,7 +1,5 @@
 """Key definitions, their Textual bindings, and clickable key hints."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any, NamedTuple

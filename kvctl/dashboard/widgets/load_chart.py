@@ -10,8 +10,6 @@ Successes and failures are not stacked. A client retries a failed request on oth
 sum would mean nothing for a node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 

@@ -10,8 +10,6 @@ each phase that had a cost. The worst comes first, unless requests are failing n
 line counts those for which there is no room.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -13,8 +13,6 @@ Each mark is a subtree whose hashes the two nodes have reported. The children of
 mark are on the next level, and the keys of the last one are listed in a table below the tree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The narrator thread and the pane share a `Narration`. The pane polls it a few ti
 neither blocks the other, except when the narrator waits for the user to continue.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence

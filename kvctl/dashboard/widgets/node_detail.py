@@ -1,7 +1,5 @@
 """The detail pane for one node: process, ring, memory, storage, Bloom filters and peers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rich.text import Text

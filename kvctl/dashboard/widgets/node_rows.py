@@ -1,7 +1,5 @@
 """Columns and rows for the node table and gossip matrix, and compact number formatting."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.text import Text

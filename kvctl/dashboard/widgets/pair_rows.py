@@ -4,8 +4,6 @@ STATE describes the present, and everything to its right describes an exchange t
 old. A finished exchange is therefore shown by its age and its counts, never as a state.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import lru_cache

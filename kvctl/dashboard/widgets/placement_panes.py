@@ -3,8 +3,6 @@
 The key page shows the steps next to the table. A page that only marks a key has them on one line.
 """
 
-from __future__ import annotations
-
 from itertools import zip_longest
 
 from rich.text import Text

@@ -4,8 +4,6 @@ While the field contains text, Tab completes it or does nothing, but never moves
 letters therefore cannot reach a page, where they would trigger key bindings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, ClassVar
 

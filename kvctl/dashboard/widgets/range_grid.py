@@ -1,7 +1,5 @@
 """A grid with one cell per token range, in token order, and its cursor and its legend."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import groupby

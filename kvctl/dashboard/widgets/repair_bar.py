@@ -1,7 +1,5 @@
 """The progress bar of a rebuild, join or repair."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Onset

@@ -1,7 +1,5 @@
 """Replay controls: playback speed, position text and a seek bar with highlights."""
 
-from __future__ import annotations
-
 from rich.text import Text
 from textual.events import Click
 from textual.message import Message

@@ -7,8 +7,6 @@ replica shows whether it counted toward the quorum, was contacted but not counte
 unreachable with no fallback node.
 """
 
-from __future__ import annotations
-
 from kvctl.analysis.cluster_view.observation import OperationObservation
 from kvctl.dashboard.model.short_keys import shorten_key
 from kvctl.dashboard.render_context import RenderContext

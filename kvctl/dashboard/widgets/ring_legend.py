@@ -1,7 +1,5 @@
 """The colors and symbols of the ring's rim, and the legend that explains the ring."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from itertools import pairwise

@@ -11,8 +11,6 @@ therefore separate the arcs, and no key is drawn on one. The center names the lo
 latest request, and lines lead from the request's coordinator to the nodes involved.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache

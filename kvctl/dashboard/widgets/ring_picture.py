@@ -1,7 +1,5 @@
 """The ring's picture of a cluster, with node labels and the route of a key or a request."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ values are wrapped rather than clipped. If a value still does not fit, the last 
 is missing.
 """
 
-from __future__ import annotations
-
 from itertools import zip_longest
 
 from msgspec.structs import replace

@@ -8,8 +8,6 @@ descending, and `NODE▲` is ascending.
 `HeadTable` follows new rows at the top and `TailTable` at the bottom, until the user moves away.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import ClassVar

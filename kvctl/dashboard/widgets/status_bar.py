@@ -7,8 +7,6 @@ command. A long message therefore takes several lines, and a command that is wid
 is omitted.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The pane that shows a range in the table of replicas, and the walk to its fallback nodes."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from kvctl.analysis.diagrams.range_strip import FALLBACK_MARK, Part, RangeStrip, StripCell

@@ -9,8 +9,6 @@ A summary is a box if there is room, and otherwise a single line:
 A summary says that there is nothing to report only for the nodes that respond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain, groupby, repeat
 from textwrap import wrap

@@ -1,7 +1,5 @@
 """The columns and rows of the tables that display surveys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX

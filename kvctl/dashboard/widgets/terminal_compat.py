@@ -5,8 +5,6 @@ Yellow is unreadable on white, and so is blue on black. Everything is therefore 
 background.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from rich.cells import cell_len

@@ -5,8 +5,6 @@
                  ▲ kill n3
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Collection, Iterable, Sequence

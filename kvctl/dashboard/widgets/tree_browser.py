@@ -1,7 +1,5 @@
 """The Merkle trees of one pair of nodes, with a selection that the user moves through them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import ClassVar, cast
 

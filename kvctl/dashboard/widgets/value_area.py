@@ -6,8 +6,6 @@ unassigned code point, its substitute, which is one cell wide and is drawn as a 
 value and the clipboard get the original characters back.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Where to truncate text so that no number is shown in part, since that reads as another number."""
 
-from __future__ import annotations
-
 import re
 
 from kvctl.text.width import truncate

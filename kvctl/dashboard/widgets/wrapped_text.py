@@ -5,8 +5,6 @@ characters of unknown width (see `kvctl.text.width`). Every widget that displays
 characters as escape codes, using `escape_line`.
 """
 
-from __future__ import annotations
-
 from rich.style import Style
 from rich.text import Span, Text
 from textual.app import RenderResult

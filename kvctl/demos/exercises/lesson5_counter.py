@@ -14,7 +14,7 @@ class Counter:
         """Add a positive or negative amount on this replica."""
         raise NotImplementedError
 
-    def merge(self, other: "Counter") -> None:
+    def merge(self, other: Counter) -> None:
         """Include every update that `other` has seen. Leave `other` unchanged."""
         raise NotImplementedError
 

@@ -11,8 +11,6 @@ worker. The state lists the nodes that the autoscaler added, because it may remo
 node logs each scaling decision, including blocked ones, as an event.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

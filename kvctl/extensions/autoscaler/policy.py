@@ -26,8 +26,6 @@ streaming adds load. During that time no window counts as below `low`: clients o
 send fewer requests even though their demand is unchanged.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from kvctl.text.plural import pluralize

@@ -1,7 +1,5 @@
 """Load sampling for the autoscaler: the load on each node, and conditions that block scaling."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

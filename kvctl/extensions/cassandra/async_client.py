@@ -6,8 +6,6 @@ statements, and closing. This module therefore must not import the driver. A rec
 sent from the event loop, so a call that is canceled during the setup writes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import time

@@ -3,8 +3,6 @@
 During a network partition, availability is that of the largest side, as in the dashboard's header.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from kvctl.extensions.cassandra.snapshot import ClusterSnapshot

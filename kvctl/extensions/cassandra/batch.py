@@ -1,7 +1,5 @@
 """Pipelined writes to Cassandra."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from queue import SimpleQueue
 from typing import Unpack

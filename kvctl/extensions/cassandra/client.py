@@ -1,7 +1,5 @@
 """The client that `kvctl.connect` returns for a Cassandra cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A session with every node of a Cassandra cluster, and the cluster's layout."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from functools import cached_property

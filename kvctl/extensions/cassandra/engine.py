@@ -6,8 +6,6 @@ import, so the modules that need it are imported on first use.
 
 # ruff: noqa: PLC0415
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

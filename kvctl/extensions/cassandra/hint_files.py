@@ -5,8 +5,6 @@ those for targets that it considers up. The hints for a node that is already mar
 invisible over CQL until it returns, unless they fill a file (128 MiB by default).
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Mapping

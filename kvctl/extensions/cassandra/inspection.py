@@ -6,8 +6,6 @@ for each peer that a node seems to have lost contact with. Once a second is ofte
 gossip runs no faster.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime

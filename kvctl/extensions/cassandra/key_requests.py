@@ -6,8 +6,6 @@
 3. `result` interprets the rows. It blocks only to fetch the trace of a get with `explain`.
 """
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
 from concurrent.futures import Future

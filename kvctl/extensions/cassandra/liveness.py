@@ -6,8 +6,6 @@ marked a replica down. A probe is such a read, of a key that the peer replicates
 not exist, so the read cannot trigger a read repair.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 from uuid import UUID

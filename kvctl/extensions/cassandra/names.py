@@ -1,7 +1,5 @@
 """Lookup of the keyspaces and tables that a user names."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from kvctl_node.errors import InvalidRequestError

@@ -4,8 +4,6 @@ The syntax is that of `nodetool getendpoints`: colons separate the columns of a 
 `\\:` is a literal colon in one of them.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Detection of a client that was inherited across a fork, without loading the driver."""
 
-from __future__ import annotations
-
 import os
 
 from kvctl_node.errors import InvalidRequestError

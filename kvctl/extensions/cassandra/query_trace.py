@@ -4,8 +4,6 @@ The nodes record a trace in `system_traces`, where it expires after a day. Repli
 events asynchronously, so the events of a slow replica can be missing.
 """
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime, timedelta
 from typing import Any

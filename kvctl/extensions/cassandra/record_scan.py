@@ -1,7 +1,5 @@
 """A scan of the records table, which the blocking and asyncio clients share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import Future
 

@@ -1,7 +1,5 @@
 """The statements on the records table, which has the same schema as for `--target`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from concurrent.futures import Future

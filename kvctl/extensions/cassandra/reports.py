@@ -1,7 +1,5 @@
 """The results of `kvctl status`, `gossip`, `hints` and `dashboard`, derived from a snapshot."""
 
-from __future__ import annotations
-
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.node_survey import NodeReport, RangeReplicas, Survey
 from kvctl.engine.problems import Problem, ProblemKind

@@ -5,8 +5,6 @@ chosen by timestamp, and does not report which replicas responded. The attribute
 information are None, and `context` and `version` raise `UnsupportedError`.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from kvctl.client.results import GetResult, PutResult, encode_value

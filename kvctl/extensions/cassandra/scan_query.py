@@ -1,7 +1,5 @@
 """The arguments of a scan, which are validated without loading the driver."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.client import ScanGaps

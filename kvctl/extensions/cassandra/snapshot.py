@@ -4,8 +4,6 @@ None always means unknown: the node did not respond, or it lacks the virtual tab
 has no `gossip_info`, `pending_hints` or `repairs`), or the user may not read that table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

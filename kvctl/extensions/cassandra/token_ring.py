@@ -1,7 +1,5 @@
 """Ring ownership and key placement for a keyspace, computed from the nodes' tokens."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

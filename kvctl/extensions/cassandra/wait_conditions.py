@@ -3,8 +3,6 @@
 `converged` is not among them, because CQL cannot compare replicas without repairing them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection
 from functools import partial

@@ -23,8 +23,6 @@ produces histories by running clients against one of the `kvctl.extensions.targe
 faults.
 """
 
-from __future__ import annotations
-
 from kvctl.extensions.check.analyze import check
 from kvctl.extensions.check.guarantees import GUARANTEES, Guarantee
 from kvctl.extensions.check.history.history import History

@@ -1,7 +1,5 @@
 """The `check` function, which runs the checkers on a history and returns a verdict."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from kvctl.extensions.check.checkers.counter import check_counters

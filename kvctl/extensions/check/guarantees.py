@@ -1,7 +1,5 @@
 """The names and definitions of the guarantees that can be checked."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -4,8 +4,6 @@ The algorithm tries to remove halves of the input, then quarters, and so on down
 Source: Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 

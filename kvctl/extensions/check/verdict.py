@@ -6,8 +6,6 @@ none was acknowledged, a kind of operation kept failing, a fault had no effect, 
 guarantee was not checked in full.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The implementation of `Cluster.check` and `kvctl_check`, which take CLI-style arguments."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

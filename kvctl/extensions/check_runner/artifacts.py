@@ -10,8 +10,6 @@ The directory contains:
     report.html     the verdict with plots, if `kvctl[report]` is installed
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from importlib.util import find_spec
 from pathlib import Path

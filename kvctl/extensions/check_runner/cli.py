@@ -6,8 +6,6 @@ SIGHUP. An aborted check heals its faults and deletes its keys. The verdict is p
 before the keys are deleted, so that interrupting the cleanup cannot lose it.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack

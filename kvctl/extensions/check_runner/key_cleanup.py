@@ -4,8 +4,6 @@ A run leaves up to thousands of sentinels, and each delete can cost a round trip
 centers. Several connections therefore share the work, and each deletes a group of keys at a time.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The nemesis, which injects scheduled faults and records the start, end and hits of each."""
 
-from __future__ import annotations
-
 import threading
 import time
 from bisect import insort

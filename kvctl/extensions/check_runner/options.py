@@ -3,8 +3,6 @@
 The timing of nodes and clients still varies, so reproducing a violation may take several runs.
 """
 
-from __future__ import annotations
-
 from shlex import quote
 
 import msgspec

@@ -11,8 +11,6 @@ If reads trigger read repair on the target, its replicas are compared before the
 instead.
 """
 
-from __future__ import annotations
-
 import random
 import secrets
 import threading

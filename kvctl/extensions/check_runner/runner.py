@@ -1,7 +1,5 @@
 """The top level of a check: open the target, run a trial and compute the verdict."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress

@@ -13,8 +13,6 @@ some at even intervals, and one before each fault. The writer reuses the others,
 overwrites a key only after a read has shown that its last acknowledged change survived.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -4,8 +4,6 @@ A workload chooses the next step at random and executes it on a `Store`. It writ
 once, so that a value identifies its write.
 """
 
-from __future__ import annotations
-
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ A gateway appends each error to a file before it sends the reply, so the entry i
 gateway then dies, or a fault cuts off its clients. An entry has keys, but never values.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

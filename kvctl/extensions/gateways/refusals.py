@@ -4,8 +4,6 @@ A client that closes its connection at once never reads the error, so this is th
 its request was dropped. A flood of connections causes a bounded number of disk writes.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import Counter

@@ -5,8 +5,6 @@ assertion, and `puzzles` offers exercises with a goal. `check` and `grade` are f
 their own puzzles.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from pathlib import Path

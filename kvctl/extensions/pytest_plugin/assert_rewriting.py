@@ -4,8 +4,6 @@ pytest rewrites every module of a plugin's distribution, so it would compile eac
 of using the installed bytecode. That doubles the start-up time of a small test run.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, PathFinder

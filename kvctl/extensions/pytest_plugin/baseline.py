@@ -5,8 +5,6 @@ fixture has changed it. It holds what `Cluster.reset` leaves alone: the members,
 gateways. It also lists the faults of such a fixture, to tell them from those that a test left.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any
 

@@ -4,8 +4,6 @@ The sections show the last requests of the test's clients, the error replies of 
 nodes that are not up, the active faults with their hit counts, and the node events.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ The option `start_timeout` is `--kvctl-start-timeout` on the command line, which
 and `kvctl_start_timeout` in a configuration file. A TOML file can use native types or strings.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from typing import Any, Literal, NamedTuple

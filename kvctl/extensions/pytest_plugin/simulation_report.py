@@ -1,7 +1,5 @@
 """What pytest shows of `kvctl.simulate`: its notes and coverage, and the reported run's output."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Generator
 

@@ -1,7 +1,5 @@
 """The recording of what the fixtures of a simulated test write to the real Redis server."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ A note is not a Python warning, which `-W error` would turn into a failure. The 
 imports this module in every project, so it must not load the simulator.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

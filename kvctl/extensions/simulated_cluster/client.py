@@ -7,8 +7,6 @@ time, so such a client would issue tens of thousands of requests per simulated s
 real CPU time. This client therefore paces its requests at `PACE_S`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Unpack
 

@@ -5,8 +5,6 @@ does not complete the handshake, and a node's exit closes it. As in the real run
 applied at the node's end, and spare management messages and exempt clients.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable

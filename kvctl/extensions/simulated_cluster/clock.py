@@ -4,8 +4,6 @@ Nothing sleeps, so a simulated minute takes only as long as the work in it. Acti
 instant run in the order they were scheduled, which makes a run a function of its seed.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Callable

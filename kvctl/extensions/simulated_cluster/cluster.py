@@ -9,8 +9,6 @@ This cluster injects no faults of its own, so a caller can test one failure at a
 randomized simulation in `tests/simulation` uses the same hosts to combine many failures.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from functools import partial

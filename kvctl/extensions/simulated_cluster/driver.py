@@ -9,8 +9,6 @@ itself, so it must not be made from one of the clock's actions. The driver has i
 generator, and draws nothing from that of the hosts.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable

@@ -8,8 +8,6 @@ process, and can be slow, fill up, fail, corrupt records, be wiped, or be rolled
 Each host's clocks can be skewed by a constant offset within the configured bound.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, field

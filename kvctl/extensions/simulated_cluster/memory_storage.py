@@ -11,8 +11,6 @@ that has only begun survives `crash()`, unless `lose_begun_commit()` precedes it
 `tests/contracts` runs the same tests against this engine and SQLite.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field

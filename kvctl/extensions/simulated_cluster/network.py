@@ -5,8 +5,6 @@ Frames pass through the real codec. One frame overtakes another if their delays 
 the time between them, which is harsher than TCP.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass

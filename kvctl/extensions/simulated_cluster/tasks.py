@@ -8,8 +8,6 @@ Python cannot discard a stack, so a crash unwinds it with `TaskKilled`. The task
 runs, but gets the same exception whenever it tries to wait or send.
 """
 
-from __future__ import annotations
-
 import ctypes
 import sys
 import threading

@@ -11,8 +11,6 @@ Errors come from `kvctl_node.errors`. `IndeterminateError` means that a write ma
 or may still be applied. Any other `StoreError` means that it definitely was not.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from queue import SimpleQueue

@@ -5,8 +5,6 @@ connection each. Connections are reused across batches, because opening one to a
 30 ms of CPU time. Callbacks run in the submitting thread, as with `kvctl.client.Batch`.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Diagnosis of a connection to Redis or etcd that fails."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -8,8 +8,6 @@ A failed write was definitely not applied if the request was not sent in full, o
 rejected it before proposing it to Raft. After any other failure, the outcome is unknown.
 """
 
-from __future__ import annotations
-
 import base64
 import math
 import select

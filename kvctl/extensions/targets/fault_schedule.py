@@ -10,8 +10,6 @@ Every kind occurs once before any kind repeats. The last part of the run has no 
 Only one node's disk is ever corrupted, because no store survives the corruption of all its disks.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from enum import StrEnum

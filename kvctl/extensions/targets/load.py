@@ -5,8 +5,6 @@ a merge command. The error suggests how to resolve the siblings. A counter or a 
 rejected. After the load, all records are read back and verified.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier

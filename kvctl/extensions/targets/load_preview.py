@@ -1,7 +1,5 @@
 """The part of `load --dry-run` that counts the records an external store cannot hold."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """A kvctl cluster as a target."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterator, Sequence

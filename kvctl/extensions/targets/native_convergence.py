@@ -6,8 +6,6 @@ hint queue has been empty once, and that the replicas of each key have matched o
 replicas are compared by their digests, because a read could repair them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from kvctl.client.topology import ClusterMap

@@ -10,8 +10,6 @@ truncated. On a user's cluster, a `LastCopyGuard` spares a disk that may hold th
 record. The fault is then only a crash.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

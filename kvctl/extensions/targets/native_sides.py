@@ -6,8 +6,6 @@ each request therefore goes to one side, to the other, or by the usual routing, 
 A client that stayed on one side would always read its own writes there.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

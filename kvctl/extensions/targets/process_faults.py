@@ -4,8 +4,6 @@ A server's process is found by its listening address. A killed server is restart
 command line, working directory and environment, unless something else has already restarted it.
 """
 
-from __future__ import annotations
-
 import subprocess
 from abc import abstractmethod
 from collections.abc import Callable

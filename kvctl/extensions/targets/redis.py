@@ -4,8 +4,6 @@ The driver uses redis-py, from the `kvctl[targets]` extra, with retries disabled
 could arrive after another client's write, and the history would not show that it was applied twice.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator, Sequence

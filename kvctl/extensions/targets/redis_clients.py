@@ -1,7 +1,5 @@
 """redis-py clients with the login, timeout and TLS settings of a store URL, and without retries."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Redis recommends denying applications the `@dangerous` commands, which include `
 therefore works without it.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from typing import Any, NamedTuple

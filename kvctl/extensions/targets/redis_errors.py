@@ -1,7 +1,5 @@
 """The meaning of redis-py's errors, and their translation into `StoreError`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

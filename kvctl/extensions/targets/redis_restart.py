@@ -6,8 +6,6 @@ there. The operating system does not remember the original directory. This modul
 ones, and accepts one only if the relative paths lead to the files that the server is using.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Selection of the driver for a store URL."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from importlib.util import find_spec
 

@@ -4,8 +4,6 @@ The query parameters have the names of the options of redis-cli and etcdctl: `ca
 and `insecure`. Cassandra takes its settings from cqlshrc instead (see `cassandra.auth`).
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from functools import cache

@@ -14,8 +14,6 @@ Before Python 3.10, the CSV writer quoted a cell with a backslash instead of esc
 cell is rejected if a newer cqlsh could not have written it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

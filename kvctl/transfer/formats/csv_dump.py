@@ -15,8 +15,6 @@ A table with further columns may be an annotated dump, or an unrelated table tha
 `enc` column. Only the rows whose `enc` is one that `dump` writes are decoded there.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any

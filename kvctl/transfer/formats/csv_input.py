@@ -1,7 +1,5 @@
 """A streaming reader for CSV, TSV and drawn tables. `csv_layout` decides what the columns mean."""
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ needs an option. Only the lines that the decision requires are read, so that a s
 up.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -8,8 +8,6 @@ A pair from `consul kv export`, or an etcd pair without its enclosing response, 
 kvctl record. A wrong guess would silently store the wrong data, so such input requires `--format`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

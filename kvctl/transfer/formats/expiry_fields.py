@@ -5,8 +5,6 @@ so its record is rejected instead of being stored forever. So is one whose `expi
 to be in milliseconds, instead of being skipped as expired.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

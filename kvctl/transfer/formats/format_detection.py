@@ -1,7 +1,5 @@
 """Detection of an input's format from its content, and dispatch to the matching reader."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import chain

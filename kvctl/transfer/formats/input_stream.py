@@ -1,7 +1,5 @@
 """Reading of a file or pipe as UTF-8 chunks, without waiting for more input than is available."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import json

@@ -6,8 +6,6 @@
 * an export of etcd or Consul (`etcd_consul_input`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain, islice

@@ -1,7 +1,5 @@
 """The reader for a JSON object that maps keys to values, such as `{"a": "1", "b": "2"}`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from difflib import SequenceMatcher

@@ -1,7 +1,5 @@
 """The reader for arbitrary JSON objects, using the fields that `--key` and `--value` name."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl.transfer.formats.expiry_fields import EXPIRES_MS, is_expiry_field, read_expiry

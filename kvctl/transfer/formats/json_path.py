@@ -1,7 +1,5 @@
 """Lookup of the fields that `--key` and `--value` name, such as `id`, `_id.$oid` or `tags.0`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 

@@ -9,8 +9,6 @@ The first three can also be valid maps of keys to values. Without `--key`, `Json
 decides between the two readings.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import chain, repeat

@@ -25,8 +25,6 @@ A key that is a number, or a value that is not a string, is stored as its JSON t
 never parsed, so they keep every digit.
 """
 
-from __future__ import annotations
-
 import base64
 import math
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The fields that make up a record's key, as `--key` or `--key-template` selects them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import NamedTuple

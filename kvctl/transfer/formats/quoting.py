@@ -9,8 +9,6 @@ The content often fits several of them. The default is `csv`, and `quoting_doubt
 that may have been written in another.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Iterator

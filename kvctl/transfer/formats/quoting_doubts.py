@@ -8,8 +8,6 @@ and those after it wait for that evidence, so that they keep their order. A row 
 its readings differ only in columns that the load ignores.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """The types that the readers of all input formats share."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable, Iterator

@@ -6,8 +6,6 @@ skin tones to their base. Unless the table is known to come from psql, a line is
 measure, and the cut that lines up best with the rule wins. A tie between different cuts is no fit.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable

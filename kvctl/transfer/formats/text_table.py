@@ -11,8 +11,6 @@ removed, and quotes have no special meaning. psql marks the cells that continue 
 Other tools do not distinguish a line break from wrapping, so their multi-line rows are rejected.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

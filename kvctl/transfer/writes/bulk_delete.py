@@ -1,7 +1,5 @@
 """Deletion of the keys that a scan returned."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 

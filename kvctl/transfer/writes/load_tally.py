@@ -1,7 +1,5 @@
 """The outcomes of a load or a restore: a count of each, and the reasons for the failures."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

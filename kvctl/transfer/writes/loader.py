@@ -5,8 +5,6 @@ reads     orders         sends and       counts
                          repeats
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Detection of a store that has stopped acknowledging a load's writes."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar
 
 from kvctl.errors import ClusterUnreachableError

@@ -5,8 +5,6 @@ first waits for a read of its key, together with others. Both kinds of waiting a
 in-flight limit and by `BYTES_MAX`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -8,8 +8,6 @@ A retry replaces only the attempts that a read can find. If the read may have mi
 is still written again, but is counted as indeterminate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING

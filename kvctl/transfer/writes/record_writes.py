@@ -1,7 +1,5 @@
 """The requests that store each kind of record, at the first attempt and when it is repeated."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 

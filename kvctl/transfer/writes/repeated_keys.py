@@ -4,8 +4,6 @@ Keys are compared by their 64-bit hashes. Once there are too many to hold in mem
 temporary SQLite database, which takes about 15 bytes per key and is deleted when it is closed.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Hashable, Iterable, Iterator
 

@@ -4,8 +4,6 @@
 fewer nodes, which can process them in batches. The records of one key keep their order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord

@@ -5,8 +5,6 @@ causal context of that read, which supersedes the subtotals or elements that the
 read misses an earlier load of the same total, `crdt.total_of` counts that total only once.
 """
 
-from __future__ import annotations
-
 from kvctl.text.command_hints import Remedy
 from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl_node.causality.dvvset import ValueType

@@ -5,8 +5,6 @@ that attempt instead of creating a sibling, a caller first reads all replicas (`
 If that replica has failed in the meantime, the read cannot see the attempt (`may_have_missed`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The nodes that can store a bulk operation's writes, and the quorum that those writes need."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 

@@ -13,8 +13,6 @@ A backup stores clocks in their display form, so any gaps in the original contex
 is safe because no other write can ever use these actors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import repeat
 from operator import attrgetter

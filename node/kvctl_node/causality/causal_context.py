@@ -24,8 +24,6 @@ a smaller number, and the dots of an object remain distinct. Actors restored fro
 `restore`) have no epoch and come first, ordered by name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import lru_cache
 from typing import NamedTuple

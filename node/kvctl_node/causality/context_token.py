@@ -8,8 +8,6 @@ can write a key can overwrite it anyway.
     1 byte version | 8 bytes mmh3 of (cluster id, key, context) | the encoded context
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 

@@ -22,8 +22,6 @@ Source: Shapiro, Preguiça, Baquero and Zawirski, "A comprehensive study of Conv
 Commutative Replicated Data Types", 2011.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Sequence

@@ -88,8 +88,6 @@ The encoding is canonical (sorted and deterministic), so replicas with the same 
 same bytes and have the same 16-byte digest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final

@@ -12,8 +12,6 @@ version is stored, hinted and repaired like any other. It only stops being *show
 A version has expired at time `t` if `expires_ms <= t`.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -36,8 +36,6 @@ record. The coordinator responds to a retry with `indeterminate` in two cases:
 * The number of pinned records has reached the cap, so no more can be pinned (`has_room`).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable
 from operator import attrgetter

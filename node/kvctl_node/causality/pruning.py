@@ -16,8 +16,6 @@ based on, and a replica with the same digest adopts the result without merging (
 pruned entry back, which is harmless.
 """
 
-from __future__ import annotations
-
 from kvctl_node.causality.causal_context import CausalContext, Entry
 from kvctl_node.causality.dvvset import StoredObject
 

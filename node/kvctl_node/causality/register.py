@@ -12,8 +12,6 @@ Clients never see ballots. They receive `client_view`, whose dot is the revision
 context of a read identifies the revision that it returned.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

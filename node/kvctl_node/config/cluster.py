@@ -1,7 +1,5 @@
 """The top-level cluster configuration and its node definitions."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

@@ -16,8 +16,6 @@ reads see the writes made in their own data center. Every write eventually reach
 regardless of its level.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

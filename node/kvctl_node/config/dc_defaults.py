@@ -1,7 +1,5 @@
 """The settings that a TOML file with data centers can omit, because they follow from its nodes."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 

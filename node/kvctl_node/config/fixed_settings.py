@@ -1,7 +1,5 @@
 """Hints for the settings that are fixed when a cluster is created."""
 
-from __future__ import annotations
-
 
 def second_cluster_hint(setting: str, value: object = "VALUE") -> str:
     """Return the steps that move the data to a new cluster that has another value of `setting`.

@@ -10,8 +10,6 @@ releases reject new fields in `cluster.json`. `kvctl.cluster.membership.blocking
 lists its states and invariants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Reading and writing the cluster configuration, as user-written TOML or as `cluster.json`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, NamedTuple

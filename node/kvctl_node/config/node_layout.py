@@ -17,8 +17,6 @@
 These names must not change, because a node has to open directories written by other releases.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -15,8 +15,6 @@ into a message, and `suggestions` proposes corrections for misspelled names.
 To read a stream of documents, use `kvctl.text.json_stream`.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import re

@@ -1,7 +1,5 @@
 """Permission errors on kvctl's own files: their remedy, and how to tell them from absence."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Sequence

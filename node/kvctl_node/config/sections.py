@@ -1,7 +1,5 @@
 """The sections of the cluster configuration, with their defaults and validation rules."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 import msgspec

@@ -1,7 +1,5 @@
 """Suggestions for misspelled names on the command line and in files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 

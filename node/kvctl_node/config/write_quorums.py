@@ -12,8 +12,6 @@ Nodes are counted without regard to the ring, because a fallback node can take t
 replica in its data center. A request that asks for less than the defaults is not covered.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Set
 from typing import NamedTuple

@@ -31,8 +31,6 @@ The driver never proposes a topology that lacks a responsive quorum of voters, b
 to it could be decided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 

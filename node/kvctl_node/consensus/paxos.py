@@ -16,8 +16,6 @@ accepted document is a legal successor of the newest topology.
 Source: L. Lamport, "Paxos Made Simple", ACM SIGACT News 32 (4), 2001.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

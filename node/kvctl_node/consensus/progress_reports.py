@@ -6,8 +6,6 @@ report or from the start of the current run of polls, whichever is later.
 `ChangeProgress` is the reporting side: it describes this node's own progress on the change.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Final, Protocol

@@ -13,8 +13,6 @@ A node with a possibly stale disk only catches up (see `topology_log`). A remove
 its topology to others, because it may be the only node that knows the decision.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection
 from typing import Any, Final

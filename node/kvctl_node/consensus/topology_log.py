@@ -10,8 +10,6 @@ topology and acknowledge writes that no other node can read. If the membership h
 the node serves requests using the initial topology from its configuration (`Node.knows_ring`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

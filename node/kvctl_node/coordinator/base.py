@@ -8,8 +8,6 @@ hinted handoff need the late ones.
 All coordinators share one `CoordinatingNode`, which the code calls `here`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 import msgspec

@@ -14,8 +14,6 @@ detached, and the batch relays any further replies to them. The handling of unus
 exists only in the single-request coordinators.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Hashable, Iterator, Sequence
 from typing import ClassVar, Final

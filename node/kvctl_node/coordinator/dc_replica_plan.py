@@ -13,8 +13,6 @@ between data centers. A put is sent to each remote data center once, and a repli
 to the others (see `fanout`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -5,8 +5,6 @@ cut. Every number and name comes from the quorum's tally. A request can fail bef
 soon as its quorum is out of reach, and the nodes that it did not wait for are then not blamed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 

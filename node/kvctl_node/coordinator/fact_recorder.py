@@ -5,8 +5,6 @@ recorder adds the messages that the tracer sees it send and receive, including t
 arrive after the response. Untraced requests run none of this code.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 

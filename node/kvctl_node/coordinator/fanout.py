@@ -12,8 +12,6 @@ While a range moves, both its old and new replicas receive the put. Only the rep
 reads report the versions that they held before.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.coordinator.base import CoordinatingNode

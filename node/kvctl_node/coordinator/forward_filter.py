@@ -11,8 +11,6 @@ eviction, the node cannot tell whether it has handled a forward:
 * An update or a linearizable write cannot be retried, so its outcome is reported as unknown.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kvctl_node.coordinator.base import CoordinatingNode

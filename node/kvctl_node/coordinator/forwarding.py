@@ -11,8 +11,6 @@ client then retries with the same request ID, but only once the target can no lo
 attempt.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

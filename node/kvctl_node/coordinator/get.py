@@ -15,8 +15,6 @@ Blocking read repair runs before the response instead. See `read_repair` for bot
 `RepairMode.NONE`, the get writes nothing, not even to the coordinator's own replica.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kvctl_node.causality.causal_context import fold_version

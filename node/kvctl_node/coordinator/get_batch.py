@@ -1,7 +1,5 @@
 """Batching of gets that arrive together and query the same replicas (see `batch`)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ A request can remain in the table after responding to its client, because read r
 handoff need the late replies. If too many such requests accumulate, the oldest are evicted.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from heapq import heappop, heappush

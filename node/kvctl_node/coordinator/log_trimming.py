@@ -6,8 +6,6 @@ the one that was proved stable, and otherwise keeps the union. The message is no
 that misses it reports its longer log to a later put.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ active, but the connection to that node is only opened at that point. The put is
 up to its deadline, and restarted when a peer becomes reachable.
 """
 
-from __future__ import annotations
-
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
     Origin,

@@ -13,8 +13,6 @@ steps keep a request on primaries for as long as that is possible:
 A plan without unreachable primaries involves none of this.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kvctl_node.config import QuorumMode

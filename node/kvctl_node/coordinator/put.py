@@ -28,8 +28,6 @@ replacement dot instead replicates again until later writes have superseded the 
 Retries always read from the replicas first. See `read_before_write` for both cases.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot, fold_dot

@@ -1,7 +1,5 @@
 """Batching of puts that arrive together and go to the same replicas (see `batch`)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -314,5 +312,5 @@ class PutBatcher(NamedTuple):
                 return None
             restored = decode_restore(here, request, seen)
             return replica.restore(partition, request.key, restored, now.wall_ms)
-        except (InvalidRequestError, OverloadedError):
+        except InvalidRequestError, OverloadedError:
             return None  # The put's own coordinator meets the same error, and reports it.

@@ -6,8 +6,6 @@ an earlier attempt has stored nothing itself, so it is `unavailable`. The client
 earlier attempt and reports the request as `indeterminate`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The states of a `PutCoordinator`, and the transitions between them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Final

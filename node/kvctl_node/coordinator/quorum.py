@@ -10,8 +10,6 @@ a primary that was replaced by a fallback is therefore ignored. Like riak_kv's `
 `get_core`, a quorum only counts and sends no messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 

@@ -30,8 +30,6 @@ remain as siblings; otherwise, puts to a busy key would fail in a healthy cluste
 determine what a put waits for, so a wrong clock can leave an extra sibling but cannot lose data.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -6,8 +6,6 @@ until N - R + 1 replicas hold the merged object, so every later read quorum incl
 reads are monotonic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ A response does not count toward R if it comes from a replica with a corrupt or 
 or from a fallback without the key. Any versions that it contains are still merged.
 """
 
-from __future__ import annotations
-
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     StoredObject,

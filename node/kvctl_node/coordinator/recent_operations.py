@@ -5,8 +5,6 @@ second under sustained load. Failed and degraded operations have a separate budg
 successful ones do not crowd them out. Scans and key listings are not included.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple
 

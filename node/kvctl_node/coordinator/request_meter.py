@@ -9,8 +9,6 @@ is logged before its client gets the response, and later ones are summed up once
 latest of those sums are also kept for the node's snapshot.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter, defaultdict, deque

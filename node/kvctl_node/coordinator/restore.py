@@ -1,7 +1,5 @@
 """The steps of a restore that single puts and batched puts share."""
 
-from __future__ import annotations
-
 from kvctl_node.causality.backup_restore import restore_object
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import StoredObject

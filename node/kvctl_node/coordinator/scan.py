@@ -42,8 +42,6 @@ primaries hold. Two more rules apply to them:
 A scan is not a snapshot: concurrent writes may or may not appear.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

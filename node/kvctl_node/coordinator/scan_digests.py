@@ -27,8 +27,6 @@ A corrupt record goes unnoticed if another replica sends its range.
 Source: Cassandra's digest reads, which hash the result of each query instead.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping

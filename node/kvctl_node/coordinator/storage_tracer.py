@@ -7,8 +7,6 @@ Untraced requests run none of this code, and do not check for it either:
 * A traced write is found among the turn's writes, just before they are committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -20,8 +20,6 @@ durable and its output is about to be sent. The time that a message waits before
 not measured.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial

@@ -9,8 +9,6 @@ no idempotency record, so it is never retried once it may have been applied. If 
 during replication, the coordinator replicates the same version again under the new ring.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kvctl_node.coordinator import put_responses

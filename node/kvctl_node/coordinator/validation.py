@@ -3,8 +3,6 @@
 These checks run before any work is done, so their failures are definite: nothing was stored.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kvctl_node.causality.backup_restore import restored_bytes_max

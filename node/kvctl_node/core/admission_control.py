@@ -15,8 +15,6 @@ A node whose clock is disputed (`kvctl_node.membership.cluster_clock`) rejects t
 clients, but still serves its peers, because only coordinators decide what has expired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import get_args
 

@@ -14,8 +14,6 @@ A client may ignore the mark, so the drain never waits for a sender to stop. The
 when it ends (`kvctl_node.runtime.event_loop`).
 """
 
-from __future__ import annotations
-
 from kvctl_node.core.admission_control import DATA_REQUESTS
 from kvctl_node.core.wiring import NodeParts
 from kvctl_node.errors import FailureKind

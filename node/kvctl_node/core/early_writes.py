@@ -16,8 +16,6 @@ A power failure can therefore leave a replica with a dot that its coordinator ha
 `kvctl_node.membership.identity` keeps the coordinator from using that dot again.
 """
 
-from __future__ import annotations
-
 from typing import Final, get_args
 
 from kvctl_node.ports.outbox import Outbox

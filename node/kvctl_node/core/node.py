@@ -12,8 +12,6 @@ The node's only sources of time and randomness are the `Instant` passed to each 
 `random.Random`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -13,8 +13,6 @@ The timers are polled in the current turn in three other cases:
   sent.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Protocol

@@ -30,8 +30,6 @@ therefore measured against the time since boot, which includes sleep and which n
 node has the right time as soon as it wakes, without hearing from a peer.
 """
 
-from __future__ import annotations
-
 import math
 
 from kvctl_node.ports import Instant

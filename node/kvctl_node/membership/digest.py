@@ -8,8 +8,6 @@ Each member takes 20 bytes, regardless of the length of its name:
     +-----------+------------+-----------+---------+
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from itertools import starmap

@@ -1,7 +1,5 @@
 """The decision whether a starting node can trust its disk. `identity` explains and applies it."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl_node.membership.rebuild_reason import RebuildReason

@@ -4,8 +4,6 @@ Only a fast commit ends the report of a slow disk. If every node replicates ever
 write is the test. In a larger cluster, the keys in use may all belong to other nodes.
 """
 
-from __future__ import annotations
-
 from kvctl_node.membership.pace import Pace, disk_pace
 from kvctl_node.ports import Instant, StorageEngine
 from kvctl_node.topology.active_ring import ActiveRing

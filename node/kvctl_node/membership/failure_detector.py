@@ -28,8 +28,6 @@ expensive, the overload would sustain itself. The detector therefore indexes the
 suspect, and a gossip message reevaluates only the members whose evidence has changed or expired.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping

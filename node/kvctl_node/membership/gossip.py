@@ -21,8 +21,6 @@ most `NODES_MAX` deltas, and the rest follow in a later round.
 liveness. The failure detector derives that from the records.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -9,8 +9,6 @@ Probes go round-robin through a shuffled list, as in SWIM, which guarantees that
 probed within a bounded number of rounds (Das, Gupta, Motivala, "SWIM", DSN 2002, §4.3).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

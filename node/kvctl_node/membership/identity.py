@@ -50,8 +50,6 @@ actor to the vector clock of every key written afterward. kill -9 loses no commi
 remain correct.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import msgspec

@@ -14,8 +14,6 @@ trips of that time say nothing about any one peer, so a node ignores them until 
 peer for `WARM_UP_ROUNDS` punctual rounds.
 """
 
-from __future__ import annotations
-
 FIXED_TIMING_MEMBERS_MAX = 20
 """Clusters up to this size cannot overload themselves, and always use the configured timeouts."""
 LATE_FRACTION = 0.1

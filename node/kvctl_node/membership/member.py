@@ -20,8 +20,6 @@ The record follows `EndpointState` in Apache Cassandra's gossiper, except that t
 own counter, so a probe response can advance it without carrying any state.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from enum import IntEnum

@@ -12,8 +12,6 @@ A commit blocks its node, so a write can wait for another write's commit and the
 disk's response time is therefore twice the duration of a commit.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A late peer is logged again only if its pace, the cause or the size of the delay
 lasting fault does not fill the event log.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from kvctl_node.membership.pace import Pace, disk_pace

@@ -9,8 +9,6 @@ The failure detector uses a fixed window instead. A fixed window is easy to stat
 it does not grow when an overloaded host delays every node.
 """
 
-from __future__ import annotations
-
 import math
 
 EWMA_WEIGHT = 0.1

@@ -1,7 +1,5 @@
 """The reasons why a node rebuilds its data from the other replicas."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -6,8 +6,6 @@ the arguments as a Struct and returns the result as a Struct (see
 error's message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

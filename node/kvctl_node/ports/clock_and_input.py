@@ -1,7 +1,5 @@
 """The time and the input that the runtime passes to the protocol core in each turn."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 

@@ -4,8 +4,6 @@ The runtime sends the messages only after the turn's writes are durable ("persis
 single frame per destination. Only replica writes can leave sooner (`kvctl_node.core.early_writes`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from typing import Final

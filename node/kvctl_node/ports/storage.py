@@ -4,8 +4,6 @@
 `tests/contracts` run the same tests against both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence, Set
 from typing import NamedTuple, Protocol
 

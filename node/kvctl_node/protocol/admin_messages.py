@@ -9,8 +9,6 @@ have a default, as in `kvctl_node.protocol.status`. Commands never block the nod
 long-running work, and the caller polls for progress.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, NamedTuple
 

@@ -24,8 +24,6 @@ Encoders and decoders are created once, because building one costs more than pro
 decoders that only nodes need are in `peer_frames`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec

@@ -5,8 +5,6 @@ of a newer topology. Topologies are sent as encoded documents (see
 `kvctl_node.topology.cluster_map`).
 """
 
-from __future__ import annotations
-
 import msgspec
 
 Ballot = tuple[int, int, str]

@@ -23,8 +23,6 @@ different generations apart. Sources: Mattern, "Virtual Time and Global States o
 Systems", 1989; Fidge 1988.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Event descriptions, which the node's log and kvctl's event views share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -10,8 +10,6 @@ A field is left out of the line while it has its default value. A field that som
 defaults to None, which means that it was not recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar, Final
 

@@ -4,8 +4,6 @@ It can also skew the clock and slow down or fill the disk, as the faults in `lin
 those, it has no ID, and lasts only until it is replaced or the process exits.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.protocol.admin_messages import AdminCommand

@@ -1,7 +1,5 @@
 """The admin commands behind `kvctl inspect`, which return a node's own records."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.protocol.admin_messages import AdminCommand, Count

@@ -33,8 +33,6 @@ The same document is the argument of the `fault_set` admin command and is stored
 `kvctl_node.runtime.faults.fault_control`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

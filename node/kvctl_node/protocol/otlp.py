@@ -4,8 +4,6 @@ Each line is one `ExportTraceServiceRequest`. The encoding is the Protocol Buffe
 except that IDs are hexadecimal. 64-bit integers, including all timestamps, are encoded as strings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum
 from typing import Any

@@ -5,8 +5,6 @@ separate because building them takes several milliseconds, which would slow down
 command.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

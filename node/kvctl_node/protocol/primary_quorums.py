@@ -1,7 +1,5 @@
 """The primary replicas that a request needs, by which clients and forwarders rank coordinators."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 
 import msgspec

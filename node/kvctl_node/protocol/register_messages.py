@@ -4,8 +4,6 @@ See `kvctl_node.coordinator.linearizable` for the protocol, and `peer_messages` 
 that apply to all messages. A replica that may not vote responds with `ReplicaRefused`.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -3,8 +3,6 @@
 A node counts attempts: a request that a client retries on three nodes is counted three times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import zip_longest
 from typing import Final

@@ -4,8 +4,6 @@ The facts contain no prose and no conclusions. A client fetches them with the `e
 while it holds a tracing lease (see `trace_messages`).
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

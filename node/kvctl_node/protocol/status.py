@@ -8,8 +8,6 @@ reader ignores unknown fields, and uses the default for any field that is missin
 fields must never be renamed or change type.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.config import StorageConfig

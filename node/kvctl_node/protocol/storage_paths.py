@@ -4,8 +4,6 @@ A path travels as span attributes, such as `kvctl.read.source`, which clients of
 decode. A span without them comes from a node that cannot tell.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import ClassVar, Final, Literal, Self
 

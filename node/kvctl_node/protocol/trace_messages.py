@@ -12,8 +12,6 @@ compute its parent span's ID without any trace context in the message. For examp
 * `replica_span_id("n1", 9, "n2", "put")` identifies the write that n2 performs for that message.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

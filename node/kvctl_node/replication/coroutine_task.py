@@ -11,8 +11,6 @@ A task resumes in the turn of the last response, or at the timeout with some res
 Other turns run in between, so any state that the task read before it yielded may have changed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Generator, Iterator, Mapping
 from typing import Any, Protocol

@@ -13,8 +13,6 @@ before a person has noticed it, so the last record of a transfer waits for `DURA
 The runtime turns slow motion on and off (`runtime.slow_motion_lease`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -38,8 +38,6 @@ riak_kv issues 679 and 1094 describe what goes wrong without a new actor epoch. 
 member twice is specific to kvctl.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

@@ -23,8 +23,6 @@ possible replica set is n3, n1, n5.
 Source: DeCandia et al., "Dynamo", SOSP 2007, section 6.2, strategy 3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from kvctl_node.ring.initial_assignment import assign_initial_replicas

@@ -22,8 +22,6 @@ Systematic Sampling, II", Annals of Mathematical Statistics 20, 1949), applied t
 quotas.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

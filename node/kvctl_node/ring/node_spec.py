@@ -1,7 +1,5 @@
 """A cluster member: its name owns data, and its disk UUID votes on the topology."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 import msgspec

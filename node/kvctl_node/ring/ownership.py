@@ -1,7 +1,5 @@
 """Each node's actual and target share of the ring, as shown by `kvctl ring`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from fractions import Fraction

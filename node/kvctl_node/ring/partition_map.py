@@ -27,8 +27,6 @@ nodes with equal hashes have equal maps. The checksum detects corruption in tran
 validation that follows it rejects documents that were never valid.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property, lru_cache, partial

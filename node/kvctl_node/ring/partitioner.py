@@ -16,8 +16,6 @@ both the partition and Q. The low bits of both words select the key's bits in a 
 hashes along with the keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 

@@ -23,8 +23,6 @@ Source: DeCandia et al., "Dynamo: Amazon's Highly Available Key-value Store", SO
 4.3 and 4.6.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple

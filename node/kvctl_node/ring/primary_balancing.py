@@ -9,8 +9,6 @@ Reordering replicas moves no data. An existing primary is still kept where balan
 its caches are warm.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable
 

@@ -24,8 +24,6 @@ quota_s/Q everywhere solves a network flow problem with integer bounds, so an in
 exists too.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Sequence

@@ -19,8 +19,6 @@ decommission moves only the leaving node's replicas. Zones, or an N close to the
 can force a few more moves.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 from collections.abc import Collection, Sequence

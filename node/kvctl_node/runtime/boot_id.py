@@ -5,8 +5,6 @@ changed since the last commit and the node did not stop cleanly, such commits ma
 node then retires its actors before it coordinates any request.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path
@@ -41,6 +39,6 @@ def _read_sysctl(name: str) -> str:
         result = subprocess.run(
             ["/usr/sbin/sysctl", "-n", name], capture_output=True, text=True, timeout=5, check=True
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
     return result.stdout.strip()

@@ -17,8 +17,6 @@ Invariants: a secret key is never in a file that other users can read, even whil
 written, and existing keys are never replaced.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

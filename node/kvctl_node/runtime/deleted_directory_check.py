@@ -6,8 +6,6 @@ writes already fails once the files are deleted (`kvctl_node.storage.disk.commit
 check covers nodes that are not writing, and directories that were moved.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -15,8 +15,6 @@ exits without sending anything more. No write of that turn has been acknowledged
 outcome is unknown to the client.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import time

@@ -5,8 +5,6 @@ the cluster's size before anything is opened. The soft limit, which is often low
 hard limit is too low, the process fails at startup and reports the number that it needs.
 """
 
-from __future__ import annotations
-
 import os
 from typing import NamedTuple
 
@@ -150,6 +148,6 @@ def raise_soft_limit(needed: int) -> None:
         if 0 <= soft < limit:
             try:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-            except (ValueError, OSError):
+            except ValueError, OSError:
                 continue  # macOS allows less than the hard limit that it reports.
             return

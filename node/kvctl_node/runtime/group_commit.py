@@ -17,8 +17,6 @@ Invariant: only the time at which the core receives a message changes, as if the
 it briefly. Every turn still syncs before it acknowledges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -7,8 +7,6 @@ therefore disabled, and objects that exist after startup are frozen. The event l
 collector when it is idle. A node that is never idle occasionally collects the youngest generation.
 """
 
-from __future__ import annotations
-
 import gc
 
 IDLE_OBJECTS_MIN = 5_000

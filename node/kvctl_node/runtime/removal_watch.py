@@ -3,8 +3,6 @@
 kvctl stops a node before it records a removal, so a node that serves never needs this check.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from pathlib import Path

@@ -15,8 +15,6 @@ An outdated marker would be false evidence, so the file is kept in memory, where
 cannot roll it back. macOS has no such file system, so there it is kept with the Unix sockets.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from contextlib import suppress

@@ -7,8 +7,6 @@ A node reads it before its first turn, so a node that starts during slow motion 
 The lease uses the operating system's clock, so a clock fault does not affect it.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from pathlib import Path

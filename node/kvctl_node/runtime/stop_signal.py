@@ -5,8 +5,6 @@ writes a byte to the wakeup socket, which makes the poller return. The signal al
 that, because an interrupted poll is retried (PEP 475).
 """
 
-from __future__ import annotations
-
 import signal
 import socket
 from types import FrameType, TracebackType

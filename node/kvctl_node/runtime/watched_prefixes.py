@@ -24,8 +24,6 @@ Invariants:
 5. A node that cannot read a file drops none of its prefixes.
 """
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import math

@@ -6,8 +6,6 @@ the caller sees that the work is still due and submits it again, which takes eff
 The failure stays in `errors` until the job succeeds.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import time

@@ -13,8 +13,6 @@ cannot leave a torn batch, so a bad batch means that the file is corrupt, and re
 of silently losing acknowledged writes.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import struct
 from collections.abc import Iterator

@@ -22,8 +22,6 @@ records are therefore copied to `lost+found`. The older SSTables are not modifie
 replace the corrupt SSTable only after the node has abandoned the lost data (`maintenance`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence, Set
 from itertools import accumulate, groupby
 from operator import itemgetter

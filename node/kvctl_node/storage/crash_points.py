@@ -7,8 +7,6 @@ every committed record is present. Steps are members of `CrashPoint` so that the
 new one automatically.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 

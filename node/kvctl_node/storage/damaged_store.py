@@ -9,8 +9,6 @@ entry lists has no known age, so its records are merged causally with the others
 markers are ignored, so the result can include a key whose tombstone was collected.
 """
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 import tempfile

@@ -7,8 +7,6 @@ process if `commit` raises, and call `maintain` afterward. A turn's writes becom
 atomically.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time

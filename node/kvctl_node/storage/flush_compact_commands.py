@@ -5,8 +5,6 @@ names the last commit log segment that the work covers, and each repetition pass
 commands therefore keep no state, survive a restart, and end even while new writes arrive.
 """
 
-from __future__ import annotations
-
 from kvctl_node.errors import CORRUPTION_HINT, UnavailableError
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands

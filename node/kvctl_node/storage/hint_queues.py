@@ -4,8 +4,6 @@ The hints themselves are stored in the records, and a queue is only an index. Ea
 written once, at the end of its target's rows, so consecutive hints share a database page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl_node.ports import HintedKey, HintQueue

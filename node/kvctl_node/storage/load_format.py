@@ -4,8 +4,6 @@ A line keeps every sibling with its data type and expiry, but no vector clock, s
 new write. For `kvctl recover`, a line can also carry the encoded object.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from typing import Any

@@ -19,8 +19,6 @@ entries, and only kvctl writes a check.
 Functions that write raise `OSError`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

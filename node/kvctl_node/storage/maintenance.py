@@ -36,8 +36,6 @@ abandons the lost data (`discard_quarantined`). The SSTable is then rewritten ag
 it is replaced, and goes to `lost+found` (`set_aside`).
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Collection, Sequence

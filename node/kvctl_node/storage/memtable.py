@@ -15,8 +15,6 @@ event loop for 50 ms.
 Invariant: a memtable holds exactly the net effect of one commit log segment.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections import defaultdict

@@ -7,8 +7,6 @@ Everything is cached in memory, and changes are committed with the turn
 its actor epoch could reuse a dot and lose a write.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from kvctl_node.errors import CorruptRecordError

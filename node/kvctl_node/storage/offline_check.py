@@ -4,8 +4,6 @@ A node finds corruption only while it runs. This check reads the same checksums,
 record, so it is many times faster than `damaged_store`.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

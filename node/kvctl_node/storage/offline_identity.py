@@ -5,8 +5,6 @@ alone may be out of date, because a running node can start a new actor epoch at 
 must be stopped, because a running node holds an exclusive lock on its database.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -35,7 +33,7 @@ def read_offline_identity(home: Path) -> OfflineIdentity | None:
     try:
         metadata = read_metadata(home)
         numbers = {name: int(metadata.get(name, 0)) for name in ("generation", "actor_epoch")}
-    except (sqlite3.Error, OSError, ValueError, TypeError):
+    except sqlite3.Error, OSError, ValueError, TypeError:
         return None
     return OfflineIdentity(**numbers)
 
@@ -44,7 +42,7 @@ def read_topology(home: Path) -> ClusterMap | None:
     """Return a stopped node's newest topology, or None if it is missing or unreadable."""
     try:
         return ClusterMap.from_document(read_metadata(home)[CLUSTER_MAP])
-    except (sqlite3.Error, OSError, KeyError, TypeError, ProtocolError):
+    except sqlite3.Error, OSError, KeyError, TypeError, ProtocolError:
         return None
 
 

@@ -10,8 +10,6 @@ are read in place, and an open one stays readable even if a compaction deletes i
 Unlike `damaged_store`, this module reports corruption instead of skipping it.
 """
 
-from __future__ import annotations
-
 import errno
 import sqlite3
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ or partitioned. kvctl compares the stopped disks instead. Every member takes par
 GC, so a disk that has missed one is an older copy, and may hold deleted keys.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping
 from contextlib import suppress
@@ -48,5 +46,5 @@ def needs_rebuild(home: Path, *, is_locked: bool) -> bool:
             with DamagedStore(home) as store:
                 return bool(store.metadata.get(REBUILDING))
         return bool(read_metadata(home).get(REBUILDING))
-    except (sqlite3.Error, OSError):
+    except sqlite3.Error, OSError:
         return True

@@ -5,8 +5,6 @@ that is complete. The node treats the result as a stale disk that lacks records:
 actor epoch, runs the stale-disk check, and rebuilds from the other replicas, if there are any.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -16,8 +16,6 @@ index needs a seek in every token range. A page can therefore be short, or even 
 the last.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

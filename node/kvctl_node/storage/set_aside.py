@@ -13,8 +13,6 @@ A peer that is reachable may lack the data too. An entry for lost data therefore
 copy until a rebuild from replicas that lost nothing has finished (`settle_loss`).
 """
 
-from __future__ import annotations
-
 import errno
 import shutil
 from collections.abc import Callable, Sequence

@@ -11,8 +11,6 @@ The share bounds the write amplification: releasing one byte rewrites at most th
 kept in the metadata, so the work resumes after a restart. It affects only when files are rewritten.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -23,8 +23,6 @@ begins, so only the last one in the WAL can be unsynced. A power failure could o
 complete commit after a torn one, which looks like corruption (`disk.wal_tail`).
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager

@@ -12,8 +12,6 @@ quorum in both sets.
 defaults at any time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Set
 
 import msgspec

@@ -5,8 +5,6 @@ without a new topology. A node that joined after this process read the configura
 the topology, with the address that it joined with.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kvctl_node.config import ClusterConfig, NodeSpec

@@ -28,8 +28,6 @@ that during a change.
 `transitions` defines which topology may follow which.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from functools import cached_property

@@ -5,8 +5,6 @@ knows the UUIDs of all founding members. A replacement disk, or a disk that may 
 gets a random UUID.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from operator import attrgetter
 

@@ -11,8 +11,6 @@ With several data centers, each change affects only one of them, so it does not 
 others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kvctl_node.config.data_centers import majority

@@ -17,8 +17,6 @@ n5 in another. Across all five, R=3 and W=3. Within each data center, a majority
 Every rule about old and new replica sets must hold for both ways of counting (`moves_by_scope`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ The claim algorithm (`kvctl_node.ring.claim`) finds the placement with the fewes
 desired nodes, so it can be previewed and then applied later, as long as the topology is the same.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -14,8 +14,6 @@ therefore recompute a proposed topology and compare the two (`transition_error`)
 to trust the proposer, and it never accepts a topology that does not extend its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Final

@@ -1,7 +1,5 @@
 """Tests for the notes about the limit of one replica per node or zone."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that commands point out the trouble that they cause, and give advice that works."""
 
-from __future__ import annotations
-
 import re
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests that evaluate the alerting rules with promtool, on the exporter's own output."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

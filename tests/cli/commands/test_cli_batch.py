@@ -1,7 +1,5 @@
 """Tests for `kvctl batch`, on simulated nodes unless a test scripts a failure."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for the output of `kvctl bench` on a terminal and in a pipe."""
 
-from __future__ import annotations
-
 import json
 from unittest.mock import MagicMock, Mock
 

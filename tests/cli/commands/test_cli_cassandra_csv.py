@@ -1,7 +1,5 @@
 """Tests for loading the CSV that cqlsh's COPY TO and DSBulk write."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.cli_run import Command

@@ -1,7 +1,5 @@
 """Tests for how commands fail on a Cassandra URL when no server is running."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for `kvctl check` on recorded histories, and for Ctrl-C during a run."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

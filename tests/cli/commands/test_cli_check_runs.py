@@ -1,7 +1,5 @@
 """Tests for the files and exit code of a `kvctl check` run, on an in-memory store."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

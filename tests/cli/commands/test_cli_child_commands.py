@@ -1,7 +1,5 @@
 """Tests of the cluster that the command of `update` or `--merge` selects."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

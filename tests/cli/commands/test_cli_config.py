@@ -1,7 +1,5 @@
 """Tests for the `kvctl config` commands and the sample configurations."""
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Tests for CSV and TSV: input is loaded correctly or rejected with a reason; dumps round-trip."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

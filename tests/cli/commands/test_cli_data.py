@@ -1,7 +1,5 @@
 """Tests for the output and exit codes of put, get, del, scan, conflicts and resolve."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import nullcontext
 from pathlib import Path

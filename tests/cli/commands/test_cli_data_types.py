@@ -1,7 +1,5 @@
 """Tests of conditional writes, counters and sets through the CLI and the prompt, on real nodes."""
 
-from __future__ import annotations
-
 import jsonschema
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for the diagram formats of `kvctl events`."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.paths import ClusterDirectory

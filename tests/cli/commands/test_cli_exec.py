@@ -1,7 +1,5 @@
 """Tests for `kvctl exec`, which runs a program with the cluster in its environment."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Tests that a command does not store what a failed stage of a pipeline left behind."""
 
-from __future__ import annotations
-
 import pytest
 
 SIBLINGS = [b"eggs", b"milk"]

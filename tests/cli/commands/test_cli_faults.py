@@ -1,7 +1,5 @@
 """Tests for the arguments and output of the fault injection commands."""
 
-from __future__ import annotations
-
 import re
 from unittest.mock import Mock
 

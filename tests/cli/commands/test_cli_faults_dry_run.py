@@ -1,7 +1,5 @@
 """Tests of what `--dry-run` predicts for a network partition of simulated nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that JSON from other programs is loaded correctly or rejected with a useful hint."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import io

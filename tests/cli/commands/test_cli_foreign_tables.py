@@ -1,7 +1,5 @@
 """Tests for tables that other tools print: unquoted, backslash-escaped or drawn with rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

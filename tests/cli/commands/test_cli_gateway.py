@@ -1,7 +1,5 @@
 """Tests for the options and exit codes of `kvctl gateway`, with gateways that start no process."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for finding a section of the manual, and for showing it in a pager."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that an endless input is refused at a limit, instead of exhausting the memory."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

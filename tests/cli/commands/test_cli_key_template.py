@@ -1,7 +1,5 @@
 """Tests for `load --key-template`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.commands.test_cli_csv import stored_values

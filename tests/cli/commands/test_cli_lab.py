@@ -1,7 +1,5 @@
 """Tests for non-interactive `kvctl lab`: scripts, puzzles, search and demos."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests for puzzle files, `kvctl lab check` and `kvctl lab grade`."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

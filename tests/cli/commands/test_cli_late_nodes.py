@@ -1,7 +1,5 @@
 """Tests of what `status`, `gossip` and `where` say about late nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from unittest.mock import Mock
 

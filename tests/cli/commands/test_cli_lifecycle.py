@@ -1,7 +1,5 @@
 """Tests for cluster and node lifecycle commands: their calls to the engine, and their output."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for arguments that look like wildcards, options or standard input."""
 
-from __future__ import annotations
-
 import pytest
 
 KEYS = ["-", "a:1"]

@@ -1,7 +1,5 @@
 """Tests for the records that `load --target URL --dry-run` reports, with a fake target."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from unittest.mock import Mock

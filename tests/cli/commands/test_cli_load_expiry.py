@@ -1,7 +1,5 @@
 """Tests that `load` never stores a record permanently if the input says that it expires."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.cli_run import Command

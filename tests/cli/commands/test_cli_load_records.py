@@ -1,7 +1,5 @@
 """Tests of loading each kind of record into simulated nodes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for what `kvctl load --target` reports about the records that it reads back."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX

@@ -1,7 +1,5 @@
 """Tests for `kvctl logs` and `kvctl events`: merging, filtering and following across rotation."""
 
-from __future__ import annotations
-
 import gc
 import time
 import warnings

@@ -1,7 +1,5 @@
 """Tests for the metrics text formats, the scrape endpoint, Grafana panels and alert rules."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests for the output and exit codes of the `kvctl node` commands."""
 
-from __future__ import annotations
-
 from io import StringIO
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """CLI tests against real nodes, for behavior that the manual's examples do not cover."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """A seeded search for a URL's password in every output and file of the commands that take one."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

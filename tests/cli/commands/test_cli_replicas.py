@@ -1,7 +1,5 @@
 """Tests for the commands that inspect and maintain replicas, on simulated nodes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

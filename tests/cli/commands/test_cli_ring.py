@@ -1,7 +1,5 @@
 """Tests for `kvctl ring` and `kvctl where`, computed from the cluster's configuration."""
 
-from __future__ import annotations
-
 import re
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests that commands in scripts act on the cluster, options and keys that the script meant."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator

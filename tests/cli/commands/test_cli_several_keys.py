@@ -1,7 +1,5 @@
 """Tests for `get` and `del` with several keys, and for `get --wait`."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import jsonschema

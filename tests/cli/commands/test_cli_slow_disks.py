@@ -1,7 +1,5 @@
 """Tests that a failed request names the disks that have just stalled their nodes."""
 
-from __future__ import annotations
-
 import time
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests of `kvctl scan --sort` and `--count`."""
 
-from __future__ import annotations
-
 import weakref
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Tests of the commands that apply `allow_stale`, and of those that must not."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

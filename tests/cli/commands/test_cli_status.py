@@ -1,7 +1,5 @@
 """Tests of what `kvctl status` says that clients can do, on simulated nodes."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

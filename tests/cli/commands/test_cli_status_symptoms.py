@@ -3,8 +3,6 @@
 No fault is listed, so the assessment has nothing to go on but the nodes' own reports.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Tests for `kvctl timeline`, on the log files of a cluster that is down."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from types import SimpleNamespace

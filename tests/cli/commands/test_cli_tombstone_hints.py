@@ -1,7 +1,5 @@
 """Tests that no hint picks a tombstone without saying that this deletes the key."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

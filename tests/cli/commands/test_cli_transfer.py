@@ -1,7 +1,5 @@
 """Tests for `kvctl load` and `kvctl dump`: bytes and siblings round-trip; errors are reported."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

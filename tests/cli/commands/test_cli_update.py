@@ -1,7 +1,5 @@
 """Tests of `kvctl update` on simulated nodes, where the key `lock` is linearizable."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from types import SimpleNamespace
 

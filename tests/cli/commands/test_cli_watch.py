@@ -1,7 +1,5 @@
 """Tests that the feed of a watch yields each event between its start and its end, or fails."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

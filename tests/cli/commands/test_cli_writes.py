@@ -1,7 +1,5 @@
 """Tests of what the commands that read before they write leave on simulated nodes."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for the `--explain` text that accompanies easily misread tables."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

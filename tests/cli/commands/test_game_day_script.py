@@ -1,7 +1,5 @@
 """Tests for the script in `kvctl help game-day`, which hides a random fault."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

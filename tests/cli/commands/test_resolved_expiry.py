@@ -1,7 +1,5 @@
 """Tests that a value which replaces siblings expires when the last of them would have."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.actions.key_requests import resolve_siblings

@@ -4,8 +4,6 @@ A command must finish its work if stderr is closed, and must exit with its failu
 stream is closed.
 """
 
-from __future__ import annotations
-
 import io
 import subprocess
 import sys

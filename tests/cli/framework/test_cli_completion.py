@@ -1,7 +1,5 @@
 """Tests for shell completion of commands, options, nodes and clusters."""
 
-from __future__ import annotations
-
 import pwd
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for selecting an engine by URL or cluster directory, and for its capability checks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

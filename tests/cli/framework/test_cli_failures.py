@@ -1,7 +1,5 @@
 """Tests that a failing command prints a one-line error and a hint, and sets its exit code."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

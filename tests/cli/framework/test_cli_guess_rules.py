@@ -4,8 +4,6 @@ Each row has a command line and its hint, without the summaries of the suggested
 stands for any text.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that a guessed command, option or argument leads to the right one."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

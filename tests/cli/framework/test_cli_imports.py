@@ -1,7 +1,5 @@
 """Tests that quick commands import little, since a get in a shell loop pays for every import."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

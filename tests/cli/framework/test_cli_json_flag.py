@@ -1,7 +1,5 @@
 """Tests for `--json`, the shorthand for `-o json`."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cli.parsing import wants_json

@@ -1,7 +1,5 @@
 """Tests that streamed output survives short writes and pipes that several commands share."""
 
-from __future__ import annotations
-
 import io
 import select
 import sys

@@ -1,7 +1,5 @@
 """Tests for options that take one value but are given several times."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cli.parameters import UNREPEATABLE_NUMBERS

@@ -1,7 +1,5 @@
 """Tests that a hint which suggests running a command again keeps the user's options."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

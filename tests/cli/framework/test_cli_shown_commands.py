@@ -1,7 +1,5 @@
 """Tests that every command in messages and help exists, and works when pasted into a shell."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

@@ -1,7 +1,5 @@
 """Tests that stored data is escaped on a terminal and passed through unchanged to a pipe."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for command-line syntax: options, help, usage errors and suggestions."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the fast paths of listings: batched writes, and text that needs no escaping."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

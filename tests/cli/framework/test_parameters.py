@@ -1,7 +1,5 @@
 """Tests for argument parsing, including invalid UTF-8, huge numbers and empty strings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from inspect import Parameter as Signature

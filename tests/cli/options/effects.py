@@ -1,7 +1,5 @@
 """The effects that a row of the option table can expect."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple

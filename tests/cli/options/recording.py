@@ -4,8 +4,6 @@ The client's methods still run, against simulated nodes. The engine's methods th
 are replaced, and return a fixed result.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import defaultdict
 from collections.abc import Callable

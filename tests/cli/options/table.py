@@ -5,8 +5,6 @@ Give an option a value that differs from its default. Each row starts with the k
 sibling of the key `cart`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

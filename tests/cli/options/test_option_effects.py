@@ -1,7 +1,5 @@
 """Tests that each option reaches the client or the engine, from the CLI and from the dashboard."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable

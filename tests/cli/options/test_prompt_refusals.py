@@ -1,7 +1,5 @@
 """Tests that the dashboard's prompt refuses each command line that the CLI refuses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import combinations

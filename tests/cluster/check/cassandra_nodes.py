@@ -4,8 +4,6 @@ Unlike the nodes of `kvctl up --engine cassandra`, these accept any server setti
 and use one address each (127.0.0.1 and up) with the same ports, as a production cluster does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache

@@ -1,7 +1,5 @@
 """Real etcd and Redis servers for tests, which run on free ports and stop with the test."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -4,8 +4,6 @@ Python imports any `sitecustomize` module on its path at startup. The one writte
 nodes and their launcher. If the mutant no longer applies to the code, the node exits.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Real Redis and etcd servers on which a test can create users with few permissions."""
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Real Redis and etcd servers with mutual TLS and a password, and a relay that adds latency."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for Cassandra as a target, on a real node with password authentication and TLS."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for `kvctl check` and its pytest fixture against real processes."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

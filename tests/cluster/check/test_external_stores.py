@@ -1,7 +1,5 @@
 """Tests for etcd and Redis as targets of check, bench, load and dump."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterator

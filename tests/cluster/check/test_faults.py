@@ -3,8 +3,6 @@
 The tests share a cluster, and must leave it healed with every node up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

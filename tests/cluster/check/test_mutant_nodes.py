@@ -4,8 +4,6 @@ Most mutants violate a guarantee only in combination with a fault. To keep the r
 inject exactly that fault: the loss of one kind of message on chosen links.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

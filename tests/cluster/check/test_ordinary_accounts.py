@@ -1,7 +1,5 @@
 """Tests of real Redis and etcd servers with users who have only the manual's permissions."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

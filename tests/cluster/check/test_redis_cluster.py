@@ -1,7 +1,5 @@
 """Tests that the check detects Redis Cluster losing acknowledged writes."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a check of real Redis servers has evidence for its verdict, and restores them."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests for Redis and etcd as they are deployed: secured, distant, and with dead members."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Tests for restoring a backup to the same or another cluster, and for rejected restores."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

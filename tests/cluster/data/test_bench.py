@@ -1,7 +1,5 @@
 """Tests that `kvctl bench` measures linearizable keys and counters, and deletes them afterward."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path

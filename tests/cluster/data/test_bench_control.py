@@ -1,7 +1,5 @@
 """Tests that a parent process can observe and stop `kvctl bench`."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

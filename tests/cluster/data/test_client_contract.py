@@ -1,7 +1,5 @@
 """One contract for the blocking and asyncio clients, on real nodes in two data centers."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from contextlib import ExitStack

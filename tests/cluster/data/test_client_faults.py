@@ -1,7 +1,5 @@
 """Faults on the links between the applications and the built-in engine, with real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

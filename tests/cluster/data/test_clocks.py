@@ -3,8 +3,6 @@
 Versioning and quorum guarantees are covered by the scenario, unit and simulation tests.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that clients that increment one key with compare-and-set never lose or repeat an update."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -52,7 +50,7 @@ class Incrementers:
                     self.acknowledged.append(seen.total + 1)
                 except IndeterminateError:
                     self.unknown.append(seen.total + 1)
-                except (ConditionFailedError, UnavailableError):
+                except ConditionFailedError, UnavailableError:
                     continue
 
 

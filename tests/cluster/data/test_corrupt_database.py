@@ -3,8 +3,6 @@
 `tests/unit/node/storage/test_storage_recovery.py` covers corruption at many offsets.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

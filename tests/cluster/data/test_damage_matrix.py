@@ -4,8 +4,6 @@ The method is that of Ganesan et al., "Redundancy Does Not Imply Fault Tolerance
 of one kind are damaged together, on one replica or on all.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Tests that `dump`, `load`, `backup` and `restore` preserve expiry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace

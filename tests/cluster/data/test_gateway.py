@@ -1,7 +1,5 @@
 """Tests for the Redis gateway with real Redis clients and a running cluster."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

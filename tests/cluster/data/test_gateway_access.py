@@ -1,7 +1,5 @@
 """Tests that gateways with default settings serve their owner, and no other local user."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from pathlib import Path

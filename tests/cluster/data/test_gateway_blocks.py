@@ -1,7 +1,5 @@
 """A search for transactions and scripts that the gateway applies in part or twice under faults."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading
@@ -34,7 +32,7 @@ def append_twice(client: redis.Redis, key: str, word: str, *, as_script: bool) -
             client.pipeline().append(key, word).append(key, word).execute()
     except redis.ResponseError as error:
         return "unknown" if "INDETERMINATE" in str(error) else "rejected"
-    except (redis.ConnectionError, redis.TimeoutError):
+    except redis.ConnectionError, redis.TimeoutError:
         return "disconnected"
     return "applied"
 

@@ -1,7 +1,5 @@
 """Client faults on the gateways' connections, as unmodified Redis and HTTP clients see them."""
 
-from __future__ import annotations
-
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress

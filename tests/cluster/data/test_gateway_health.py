@@ -1,7 +1,5 @@
 """Tests that `status` and `doctor` report a gateway that runs but cannot serve requests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import psutil

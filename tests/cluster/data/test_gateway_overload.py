@@ -1,7 +1,5 @@
 """Tests that a gateway sheds a burst of connections that exceeds its limit on open files."""
 
-from __future__ import annotations
-
 import json
 import os
 import selectors

@@ -1,7 +1,5 @@
 """Tests for conditional writes, counters and sets through both gateways of a running cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Tests of `get --wait` while its cluster is created, deleted and recreated."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

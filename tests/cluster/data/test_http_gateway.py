@@ -1,7 +1,5 @@
 """Tests for the HTTP gateway's process and API on a running cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

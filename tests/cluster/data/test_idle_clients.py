@@ -1,7 +1,5 @@
 """Tests for clients and gateways that are idle while the cluster's membership changes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """Tests for `kvctl inspect` and `Cluster.inspect` on real nodes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import suppress

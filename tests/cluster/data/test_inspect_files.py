@@ -1,7 +1,5 @@
 """Tests for `kvctl inspect` on the files of a stopped cluster: copied, read-only or damaged."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests for how commands explain counters, sets and linearizable keys, on real nodes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

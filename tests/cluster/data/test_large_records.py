@@ -1,7 +1,5 @@
 """Tests for records with many large siblings. A put that would overflow a frame is rejected."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the guard that keeps `wipe` and `--lost` from discarding the last copy of some data."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from contextlib import nullcontext

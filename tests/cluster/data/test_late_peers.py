@@ -1,7 +1,5 @@
 """Slow replicas among real processes: a fallback node replaces them only once they are dead."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import count
 

@@ -1,7 +1,5 @@
 """Tests that `load` stores data from a slow pipe and reports an accurate count after Ctrl-C."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -4,8 +4,6 @@ The tests share one node and write their entries directly, so that none of them 
 `test_recover.py` has the same incidents with entries that nodes have made.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

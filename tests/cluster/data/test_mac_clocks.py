@@ -1,7 +1,5 @@
 """Tests with the clocks of a Mac that has slept, where `CLOCK_MONOTONIC` is ahead of Python's."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that `up`, `backup` and `check` accept quorums by name."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands and dashboard views that only observe leave a stale replica stale, on real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests that worker processes end with the command that started them, however it ends."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for `scan`, `conflicts` and the dashboard's lookup during a network partition."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the programs that `update`, `--merge` and scenarios run, on a controlling terminal."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """Following `kvctl doctor`'s advice after a loss restores data, and overwrites nothing newer."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

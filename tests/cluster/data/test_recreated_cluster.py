@@ -1,7 +1,5 @@
 """What a client says when its cluster is purged, and another one takes its name."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for recovering a node whose corrupt records have no other replica."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

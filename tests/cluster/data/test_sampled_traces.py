@@ -1,7 +1,5 @@
 """Tests for the spans that real nodes write if `tracing.one_in` is set."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

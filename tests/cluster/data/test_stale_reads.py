@@ -3,8 +3,6 @@
 `tests/scenarios/requests/test_stale_reads.py` covers the client's rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for the storage paths that `--explain` reports, on real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

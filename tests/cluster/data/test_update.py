@@ -1,7 +1,5 @@
 """Tests that concurrent `kvctl update` processes never lose or repeat an update."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests of how `kvctl update` processes wait for each other."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """Tests that `watch --initial` reports every acknowledged write, with default settings."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

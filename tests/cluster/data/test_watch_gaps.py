@@ -1,7 +1,5 @@
 """Tests that `watch --after` shows each write from a time without a watch, or fails."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

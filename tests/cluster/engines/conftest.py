@@ -3,8 +3,6 @@
 The clusters are module-scoped, so each file that uses these fixtures starts its own.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The clusters that the engine contract tests run against, and how the tests address them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

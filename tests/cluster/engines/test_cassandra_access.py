@@ -1,7 +1,5 @@
 """Tests that a real Cassandra node with default settings serves no other local user."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import zipfile

@@ -1,7 +1,5 @@
 """Tests of an application's settings and schema on a real Cassandra node of each series."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for the pytest options that configure Cassandra test clusters."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

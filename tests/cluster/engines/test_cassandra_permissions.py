@@ -4,8 +4,6 @@ Roles are read at Cassandra's default level, so a node without a quorum can chec
 permission. The contract's tests that query such a node, or create a keyspace, do not apply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

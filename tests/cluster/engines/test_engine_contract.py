@@ -5,8 +5,6 @@ is used both by name and by URL. To reuse one that is already running, set
 `KVCTL_TEST_CASSANDRA_CLUSTER` to its directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for starting local Cassandra clusters. A script replaces Java, so no JVM is needed."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

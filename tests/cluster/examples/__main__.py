@@ -5,8 +5,6 @@ Output that was abbreviated with `...` is kept as long as it still matches. To a
 its command and put a `?` where the output goes.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

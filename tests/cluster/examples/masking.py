@@ -8,8 +8,6 @@ If a new example has another value that varies, add a narrow pattern here or rep
 `...` on the page.
 """
 
-from __future__ import annotations
-
 import re
 
 _ELLIPSIS = "\0"

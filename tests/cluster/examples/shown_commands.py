@@ -18,8 +18,6 @@ A `toml` block is saved as `mine.toml`, unless it follows "Save this as `NAME`:"
 starts with a decorator is an excerpt, and is not run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

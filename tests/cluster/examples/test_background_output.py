@@ -1,7 +1,5 @@
 """Tests that a check on a background program sees all its output, or else is inconclusive."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

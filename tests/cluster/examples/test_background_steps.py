@@ -1,7 +1,5 @@
 """Tests for scenarios that run `bench` or a program in the background, on a real cluster."""
 
-from __future__ import annotations
-
 import re
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that the exercises, as students get them, accept only a correct solution."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

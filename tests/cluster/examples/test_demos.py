@@ -4,8 +4,6 @@ The other modes are in `tests/dashboard/end_to_end`, and in
 `tests/unit/extensions/lab/test_demo_backend.py`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """Tests that the fixtures point an application at the test cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

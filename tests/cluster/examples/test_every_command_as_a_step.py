@@ -3,8 +3,6 @@
 If it runs a program, injects a fault or may never exit, also classify it in `kvctl.cli.registry`.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for what the transcript of a scenario shows when a step injects a fault."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the fixtures keep a user's tests independent of each other."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cluster.examples.test_user_projects import Project

@@ -3,8 +3,6 @@
 Each page gets a new cluster. `test_manual_from_nothing.py` covers the pages that create their own.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

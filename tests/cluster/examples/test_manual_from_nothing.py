@@ -1,7 +1,5 @@
 """Tests for the manual pages that create their own cluster, starting from an empty home."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

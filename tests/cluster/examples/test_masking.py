@@ -1,7 +1,5 @@
 """Tests that an example may differ from a real run only in the values that vary between runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cluster.examples.masking import output_matches

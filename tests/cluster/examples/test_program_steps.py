@@ -1,7 +1,5 @@
 """Tests for scenarios that run the user's own program on a real cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests that the README's examples work on real nodes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

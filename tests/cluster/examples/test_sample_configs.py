@@ -1,7 +1,5 @@
 """Tests that the commands at the top of each sample configuration work on real nodes."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

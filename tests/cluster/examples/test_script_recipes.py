@@ -1,7 +1,5 @@
 """Tests that run the recipes of the `scripts` guide as printed, in bash and on real nodes."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

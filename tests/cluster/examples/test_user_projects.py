@@ -1,7 +1,5 @@
 """Tests that kvctl shadows no module in a user's project and imports nothing until it is used."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

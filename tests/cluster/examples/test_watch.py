@@ -1,7 +1,5 @@
 """Tests for `watch` and `why` with sampling off, so that nodes log every write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """A test helper for copying, moving and removing a kvctl home."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kvctl.api import Cluster

@@ -1,7 +1,5 @@
 """Tests that the autoscaler adds and removes real nodes as the load changes."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

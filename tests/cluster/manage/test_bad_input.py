@@ -1,7 +1,5 @@
 """Tests that malformed input, full disks and closed streams cause clear errors and no data loss."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

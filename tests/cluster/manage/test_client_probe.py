@@ -1,7 +1,5 @@
 """Tests that the health checks notice what only a client would, and leave no trace."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for homes that were copied, moved or restored, with real processes."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

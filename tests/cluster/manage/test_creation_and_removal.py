@@ -1,7 +1,5 @@
 """Tests for creating and removing clusters: port conflicts, TTLs and owner process exit."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

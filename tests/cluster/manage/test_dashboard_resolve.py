@@ -1,7 +1,5 @@
 """Tests for resolving siblings from the dashboard and undoing the resolution, on a real node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

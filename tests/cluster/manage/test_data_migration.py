@@ -3,8 +3,6 @@
 `tests/unit/node/storage/test_migrations.py` covers the storage formats of all earlier releases.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Following the hint for a fixed limit leads to a cluster that has the data and a higher limit."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

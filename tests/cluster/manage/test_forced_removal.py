@@ -1,7 +1,5 @@
 """Tests for real nodes that are started after their force-removal was interrupted."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Tests that stopping a real node leaves no write with an unknown outcome."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 

@@ -1,7 +1,5 @@
 """Tests that a hidden fault acts like a visible one, and is reported once it has been revealed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

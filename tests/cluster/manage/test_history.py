@@ -1,7 +1,5 @@
 """Tests that the history of a real cluster outlives its nodes, and ends with a reset."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

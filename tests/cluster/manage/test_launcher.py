@@ -1,7 +1,5 @@
 """Tests for nodes that are forked from the launcher."""
 
-from __future__ import annotations
-
 import os
 import sys
 

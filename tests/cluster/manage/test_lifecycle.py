@@ -1,7 +1,5 @@
 """Tests for the lifecycle of real nodes. Each operation must be complete when it returns."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

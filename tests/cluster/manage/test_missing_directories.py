@@ -1,7 +1,5 @@
 """Tests that nodes acknowledge no writes after their directory is removed or moved."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Tests that nodes stay within their file descriptor budget, and that a low limit is rejected."""
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

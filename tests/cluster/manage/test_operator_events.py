@@ -1,7 +1,5 @@
 """Tests that `kvctl events` lists what kvctl did to real processes, and nothing else."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

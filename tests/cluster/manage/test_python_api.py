@@ -1,7 +1,5 @@
 """Tests for `kvctl.Cluster`: fault context managers, link options, `where` and argument checks."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import inspect

@@ -4,8 +4,6 @@ These cover what the simulation replaces: processes, ports, files, the lock and 
 A seed fixes the random choices but not the timing, so a failure prints the commands that ran.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import random

@@ -1,7 +1,5 @@
 """Tests for bootstrapping and decommissioning real nodes while clients write and read."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Tests that `Cluster.reset` leaves a cluster that behaves like a new one."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

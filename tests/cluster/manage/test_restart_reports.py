@@ -1,7 +1,5 @@
 """Tests for how `status` and `up` report state that outlives the node processes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.api import Cluster

@@ -1,7 +1,5 @@
 """Tests for `status`, `doctor` and `recover` on real nodes that are split or cannot rebuild."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

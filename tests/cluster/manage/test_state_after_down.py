@@ -1,7 +1,5 @@
 """Tests of which state ends when a cluster stops, and which survives until its next start."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

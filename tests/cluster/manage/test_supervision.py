@@ -1,7 +1,5 @@
 """Tests of real clusters under a supervisor and in containers."""
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Tests for nodes that another release started and that are still running after an upgrade."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import subprocess

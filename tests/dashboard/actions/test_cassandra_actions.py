@@ -1,7 +1,5 @@
 """Tests for dashboard actions on Cassandra, with a fake engine so that no JVM is needed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that whatever looks like an action responds to a click, and does what it says."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion

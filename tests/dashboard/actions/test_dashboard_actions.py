@@ -1,7 +1,5 @@
 """Tests for the dashboard's actions on a cluster, and for their confirmation dialogs."""
 
-from __future__ import annotations
-
 import errno
 import re
 import threading

@@ -1,7 +1,5 @@
 """Tests for the keys that control the view: pages, help, filters, going back and freezing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of what the dashboard's actions and its key browser write, on simulated nodes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests for the value editor, which must save exactly the text that it holds."""
 
-from __future__ import annotations
-
 import pytest
 from textual.events import Paste
 

@@ -1,7 +1,5 @@
 """Tests that text is stored as it was typed or pasted, or else refused."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterator
 from random import Random

@@ -1,7 +1,5 @@
 """Tests for the actions that are still running or queued when the dashboard quits."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Tests for the footer, the key explanations in the help dialog, and the repair key."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

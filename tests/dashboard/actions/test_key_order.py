@@ -1,7 +1,5 @@
 """Tests that keys which arrive in one burst take effect in the order in which they were typed."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.processes.discovery import GRACE_S

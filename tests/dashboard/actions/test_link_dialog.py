@@ -1,7 +1,5 @@
 """Tests for the link dialog, and for the active faults that it and the partition dialog list."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the menu that Enter opens, and for cursor selection."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion

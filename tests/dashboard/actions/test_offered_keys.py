@@ -1,7 +1,5 @@
 """Tests that a read-only dashboard, or one in a browser, offers nothing that it can only refuse."""
 
-from __future__ import annotations
-
 import re
 from unittest import mock
 

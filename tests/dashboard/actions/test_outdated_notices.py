@@ -1,7 +1,5 @@
 """Tests that the screen stops showing a state of the cluster once that state has ended."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard import feed_consumer

@@ -1,7 +1,5 @@
 """Tests for the explanation of a write that times out right after a partition."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.model.partition_detection import DETECTION_HINT, explain_timeout

@@ -1,7 +1,5 @@
 """Tests for the network partition dialog."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for pasting several lines into a prompt, and for the lab's `get` and next-puzzle keys."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """Tests that the prompt gives every argument of every command its effect, or else refuses it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tests that commands shown by the dashboard work the same in a shell and at the `:` prompt."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

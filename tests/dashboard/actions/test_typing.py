@@ -1,7 +1,5 @@
 """Tests for the prompt: it captures keys, completes commands and keeps a history."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -6,8 +6,6 @@ output sent to the page's terminal is interpreted by pyte, as in
 `tests.dashboard.end_to_end.terminal`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

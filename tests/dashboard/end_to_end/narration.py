@@ -1,7 +1,5 @@
 """A viewer of a narrated scenario on a terminal, who continues as soon as each page is complete."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A test terminal: a process on a pseudo-terminal, and an emulated screen for its output."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty

@@ -4,8 +4,6 @@ Commands run through the CLI against real processes. After each, both dashboards
 widgets. Ages and past outcomes are left out, because only the open dashboard has witnessed them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import traceback

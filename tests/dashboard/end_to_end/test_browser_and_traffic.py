@@ -1,7 +1,5 @@
 """Tests for the key browser and the background traffic, on real nodes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Tests for the key browser and the background traffic on counters, sets and linearizable keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from itertools import count

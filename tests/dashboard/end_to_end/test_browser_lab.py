@@ -1,7 +1,5 @@
 """Tests for the lab on the documentation site, served as static files to a real browser."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests that the dashboard learns what the clients of `kvctl bench` and of `T` saw."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

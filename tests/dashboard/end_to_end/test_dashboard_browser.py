@@ -1,7 +1,5 @@
 """Tests for the dashboard in a real browser: live, read-only by default, and same-origin only."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for the dashboard in a real terminal, against real nodes."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for serving the dashboard to browsers: the origin policy and the processes it starts."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

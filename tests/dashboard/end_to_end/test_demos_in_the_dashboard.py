@@ -1,7 +1,5 @@
 """Tests that every demo, and a user's own scenario, runs to its end in the dashboard."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

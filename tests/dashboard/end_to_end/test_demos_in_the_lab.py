@@ -1,7 +1,5 @@
 """Tests that every demo that the lab supports runs to its end in the lab's UI."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that every way of ending a dashboard keeps the guarantees in `dashboard.exit_report`."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Coroutine, Iterator

@@ -1,7 +1,5 @@
 """Tests for a dashboard that stalls or crashes in a real terminal."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for which modules and pages load before and after the first frame."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests that follow the dashboard's guide on real nodes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Tests for the key page on real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

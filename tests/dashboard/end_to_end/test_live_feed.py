@@ -1,7 +1,5 @@
 """Tests that the live feed keeps running and stays accurate while real nodes fail."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """A test that operates the dashboard with the mouse alone, in a real terminal on real nodes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ The commands come from the registry, so a new one is covered, or fails here unti
 its arguments. Each test then reveals its faults, to show that the search would have found them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Tests that the dashboard reports and predicts what really happens to a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sqlite3

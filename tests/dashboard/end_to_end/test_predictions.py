@@ -5,8 +5,6 @@ receives a get and a put for every range. Their outcomes must match the header, 
 confirmation that preceded the command, its `--dry-run`, and each side's background traffic.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

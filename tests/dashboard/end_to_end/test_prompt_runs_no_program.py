@@ -1,7 +1,5 @@
 """Tests that the dashboard's prompt cannot run a program, on a terminal or in a browser."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Following the dashboard's advice on a real cluster, from a shell that selects another one."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

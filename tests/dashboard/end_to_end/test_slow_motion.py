@@ -1,7 +1,5 @@
 """Slow motion on real nodes: the key, the lease, and the commands that name it."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

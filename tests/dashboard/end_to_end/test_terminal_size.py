@@ -1,7 +1,5 @@
 """Tests that the screen follows the window, whatever the environment says about its size."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

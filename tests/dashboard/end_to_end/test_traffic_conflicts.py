@@ -1,7 +1,5 @@
 """Tests that the background traffic leaves siblings after a network partition, on real nodes."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Text with terminal escapes, line breaks or surprising widths, and a check of rendered lines."""
 
-from __future__ import annotations
-
 from wcwidth import wcswidth
 
 from kvctl.text.width import stabilize_width

@@ -1,7 +1,5 @@
 """Sample data for the detail pages: siblings, Merkle trees, logs and events."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, Observation, SiblingVersion

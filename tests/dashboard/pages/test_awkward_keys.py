@@ -1,7 +1,5 @@
 """Tests that a key or value reaches the screen and the cluster exactly as it was typed."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.lab.steps.session import Run

@@ -1,7 +1,5 @@
 """Tests for the basic charts, and for the panes below the hints and conflicts tables."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.charts.area_chart import area_chart

@@ -1,7 +1,5 @@
 """Tests for how the overview shows ownership, range health and node states."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests for what the conflicts page offers and says about the selected and the marked keys."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests for the conflicts page, which shows siblings side by side and resolves them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

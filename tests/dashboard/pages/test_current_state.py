@@ -1,7 +1,5 @@
 """Tests that the overview shows the present, and marks what is unknown or past."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

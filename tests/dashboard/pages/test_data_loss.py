@@ -1,7 +1,5 @@
 """Tests that a warning of data loss stays in sight, and leads to its remedy."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests that the conflicts page and pane show concurrent versions before they have met."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

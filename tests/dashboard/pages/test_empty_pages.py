@@ -1,7 +1,5 @@
 """Tests that a page without rows says why it has none."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.errors import UnavailableError

@@ -1,7 +1,5 @@
 """Tests for what each row of the timeline and of the logs page shows, selects and opens."""
 
-from __future__ import annotations
-
 import re
 from unittest import mock
 

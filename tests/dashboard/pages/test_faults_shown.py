@@ -1,7 +1,5 @@
 """Tests that the pages show a partition or an outage as it is, and agree with each other."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the heartbeat counters in the gossip matrix and in `kvctl gossip --heartbeats`."""
 
-from __future__ import annotations
-
 import re
 
 from kvctl.dashboard.feeds.base import FeedKind

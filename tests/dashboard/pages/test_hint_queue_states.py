@@ -1,7 +1,5 @@
 """Tests for the row, the details and the menu of a hint queue in each of its states."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the timeline, the logs page, exports and the replay bar."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for scrolling the history of a key while it is being written."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

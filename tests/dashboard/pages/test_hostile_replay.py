@@ -1,7 +1,5 @@
 """Tests that an untrusted recording cannot inject escape sequences into a real terminal."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

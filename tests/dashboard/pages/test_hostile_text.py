@@ -1,7 +1,5 @@
 """Tests that keys, values, names and logs are displayed safely, whatever they contain."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

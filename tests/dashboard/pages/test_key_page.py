@@ -1,7 +1,5 @@
 """Tests for the key page, with scripted copies, in the lab and in a replay."""
 
-from __future__ import annotations
-
 import re
 from functools import reduce
 

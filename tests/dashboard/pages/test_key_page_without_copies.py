@@ -1,7 +1,5 @@
 """Tests for the key page, and the mark on the ring, where the nodes' copies cannot be read."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the lab's terminal UI, in which keys take steps and every page shows the run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the parts of the load page around its table."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the moments at which the pages query the cluster."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the lookups that read the nodes' log and event files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

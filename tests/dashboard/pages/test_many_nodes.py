@@ -1,7 +1,5 @@
 """Tests for large clusters and small screens."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the sync state of node pairs, and for the drawing of their Merkle trees."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The Merkle page on simulated nodes that are recovering, with polls and lookups out of step."""
 
-from __future__ import annotations
-
 import pytest
 from rich.text import Text
 

@@ -1,7 +1,5 @@
 """Tests for the pane that narrates a demo below the dashboard."""
 
-from __future__ import annotations
-
 import re
 from unittest import mock
 

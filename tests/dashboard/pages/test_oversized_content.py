@@ -1,7 +1,5 @@
 """A test that no page pushes the header or the footer off a small screen."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, Observation, SiblingVersion

@@ -1,7 +1,5 @@
 """Tests that the overview puts what is wrong, and its remedy, before everything else."""
 
-from __future__ import annotations
-
 import re
 from itertools import combinations
 

@@ -1,7 +1,5 @@
 """Tests for the place and size of the overview's panes on screens of several sizes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.model.overview_layout import STRIP_HEIGHT

@@ -1,7 +1,5 @@
 """Tests for the overview's layout, and for its summaries of conflicts, hints and repairs."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the pair that the merkle page selects, and the actions that apply to it."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, Observation, PairDifference

@@ -1,7 +1,5 @@
 """Tests for the puzzle app, which shows the task above the run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

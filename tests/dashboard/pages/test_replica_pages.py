@@ -1,7 +1,5 @@
 """Tests for the hints page, and for table sorting."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import NodeResponse

@@ -1,7 +1,5 @@
 """Tests for the ring widget in isolation. Text inside the ring must never shift its edge."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Tests that the pages share one selected node, and keep it on the screen."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion

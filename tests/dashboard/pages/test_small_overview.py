@@ -1,7 +1,5 @@
 """Tests for the table that gets the room on a screen that is too low for all of them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.dashboard.dashboard_pilot import Dashboard, run_dashboard

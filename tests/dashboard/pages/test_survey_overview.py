@@ -1,7 +1,5 @@
 """Tests for the overview on Cassandra, and for its pages before the first survey."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

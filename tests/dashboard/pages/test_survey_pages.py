@@ -1,7 +1,5 @@
 """Tests for the dashboard on Cassandra, driven by scripted surveys so that no JVM is needed."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

@@ -1,7 +1,5 @@
 """Tests for keys that arrive together, as they do over a slow connection."""
 
-from __future__ import annotations
-
 from textual.events import Key
 
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard

@@ -1,7 +1,5 @@
 """Tests that the grid of token ranges shows the true replicas of every range."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -8,8 +8,6 @@
 Each distinct crash is shrunk and printed once. The exit code is 1 if there was any.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

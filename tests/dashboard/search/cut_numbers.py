@@ -7,8 +7,6 @@ It compares the finished screen with the text that each widget was given, so it 
 border, a scroll bar or a neighboring pane covers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The seeded explorer, which chooses each step at random among those that the screen offers."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

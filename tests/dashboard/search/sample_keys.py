@@ -1,7 +1,5 @@
 """A key of every kind that a screen can show, and the writes that create them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

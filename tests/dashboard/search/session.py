@@ -1,7 +1,5 @@
 """Execution of a user's steps on an application, with a check of the screen after each one."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The fixed sweep, which selects a key on each page that can show it and presses each bound key."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from kvctl.dashboard.app import KvctlApp

@@ -1,7 +1,5 @@
 """The applications that the search drives, and the states in which their clusters start."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that no width of the screen cuts a number, and that the check would notice."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.widgets.fixed_table import FixedTable

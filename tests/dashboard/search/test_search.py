@@ -1,7 +1,5 @@
 """The seeded explorer, at the size that each tier can afford, and proof that it finds crashes."""
 
-from __future__ import annotations
-
 import secrets
 from functools import wraps
 

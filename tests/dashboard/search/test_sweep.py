@@ -1,7 +1,5 @@
 """The fixed sweep, at the size that each tier can afford."""
 
-from __future__ import annotations
-
 import secrets
 
 import pytest

@@ -1,7 +1,5 @@
 """The commands that each kind of dashboard displays, and the check that judges them."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.shell_commands import ShellCommands

@@ -3,8 +3,6 @@
 It reads the finished screen row by row, as a user who copies from it does.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """A simulated cluster that explains the real client's requests, and records what happened."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ They compare the text with the topology in the coordinator's consensus log, the 
 the messages that the nodes exchanged.
 """
 
-from __future__ import annotations
-
 import re
 
 from kvctl.extensions.simulated_cluster.hosts import WALL_START_MS

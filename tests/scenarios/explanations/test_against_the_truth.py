@@ -1,7 +1,5 @@
 """Explanations and quorum errors under random settings, faults, clocks, changes and requests."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

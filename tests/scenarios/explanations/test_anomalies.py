@@ -1,7 +1,5 @@
 """What explanations and quorum errors say about the anomalies that users cause on purpose."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

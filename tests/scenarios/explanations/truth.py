@@ -4,8 +4,6 @@ The checks read the printed lines. They use the coordinator's facts only to lear
 lines describe.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A cluster whose keys under `k` are linearizable, with control over individual messages."""
 
-from __future__ import annotations
-
 from itertools import cycle
 
 from msgspec.structs import asdict, replace

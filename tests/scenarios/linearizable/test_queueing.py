@@ -1,7 +1,5 @@
 """Tests for requests that wait for a busy linearizable key."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -5,8 +5,6 @@ controls which topology each node has active. Most schedules move the token rang
 replicas `a b c` to `a b d`, and end by checking that an acknowledged write is still readable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from msgspec.structs import replace

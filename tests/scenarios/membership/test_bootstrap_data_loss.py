@@ -4,8 +4,6 @@ The node has already reported that it is caught up, so reads may switch at any t
 the write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that nodes persist the topology, agree on it, and learn it before a new disk serves."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

@@ -1,7 +1,5 @@
 """Tests for membership changes in one data center, including during an outage of the other."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests for replication, consistency levels and cross-link traffic with two data centers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for adding and removing nodes under client load."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the gossip between nodes that meet in a large cluster."""
 
-from __future__ import annotations
-
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.peer_messages import GossipReply

@@ -1,7 +1,5 @@
 """Tests that one node of a large cluster does not add to an overload. Its peers are scripted."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Callable, Sequence

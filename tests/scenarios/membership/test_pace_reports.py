@@ -1,7 +1,5 @@
 """What a node reports about paces: to its peers, in its snapshot, and in its events."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that moving token ranges under client load loses, hides and strands no data."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 

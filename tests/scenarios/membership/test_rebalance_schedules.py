@@ -1,7 +1,5 @@
 """Tests that rebalancing survives each scripted schedule and that each mutant fails one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for hints that target a data center, checked by the simulation oracle."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

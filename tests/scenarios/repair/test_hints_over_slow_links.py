@@ -1,7 +1,5 @@
 """The timeout for a hint's acknowledgment follows the measured round trip."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut

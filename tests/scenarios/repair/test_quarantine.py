@@ -1,7 +1,5 @@
 """Tests that a corrupt SSTable is discarded, rebuilt from other replicas and never misread."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

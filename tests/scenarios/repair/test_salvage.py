@@ -1,7 +1,5 @@
 """Tests for recovering from corruption when no other replica has the data."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

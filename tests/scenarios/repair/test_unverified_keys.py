@@ -1,7 +1,5 @@
 """Tests that a record that replaces a corrupt one is not authoritative until it is verified."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

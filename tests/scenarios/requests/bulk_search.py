@@ -281,7 +281,7 @@ def search(seeds):
             try:
                 code, _ = run_case(case, rng, patch, Path(scratch))
                 outcomes[case.command, case.fault, int(code)] += 1
-            except (AssertionError, StoreError):
+            except AssertionError, StoreError:
                 has_failed = True
                 print(f"seed {seed}, {case}: {traceback.format_exc(limit=-1)}", flush=True)
     for (command, fault, code), count in sorted(outcomes.items()):

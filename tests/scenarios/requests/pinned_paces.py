@@ -4,8 +4,6 @@ Every link is fast, so a test need not wait for n1 to notice a fault. Instead, n
 responses with sequence numbers so high that it ignores the real ones from then on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count, islice
 

@@ -1,7 +1,5 @@
 """Tests that batched requests have the same results as requests that are coordinated singly."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 

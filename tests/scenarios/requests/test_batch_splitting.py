@@ -1,7 +1,5 @@
 """Tests for splitting a request from its batch when it needs individual handling."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

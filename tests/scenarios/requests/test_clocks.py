@@ -1,7 +1,5 @@
 """Tests for clock skew and clock steps on nodes and clients."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

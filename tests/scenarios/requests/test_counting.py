@@ -1,7 +1,5 @@
 """Tests of which responses a node counts, their latency, and the events for failures."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests that results and commands show when another data center provided a local quorum."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

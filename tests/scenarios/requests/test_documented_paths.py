@@ -3,8 +3,6 @@
 Modules in `runtime/` are not checked, because the simulated cluster does not use them.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

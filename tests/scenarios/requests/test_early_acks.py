@@ -1,7 +1,5 @@
 """Tests for the acknowledgments that group commit hands to a node ahead of its other input."""
 
-from __future__ import annotations
-
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.ports import Arrivals
 from kvctl_node.protocol.client_messages import PutDone

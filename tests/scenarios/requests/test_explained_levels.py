@@ -1,7 +1,5 @@
 """Experiments that check `kvctl config explain` against simulated data centers."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cluster.config.explain import explain, explain_levels

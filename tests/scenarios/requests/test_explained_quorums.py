@@ -1,7 +1,5 @@
 """Experiments that check `kvctl config explain` against a simulated cluster with N=3."""
 
-from __future__ import annotations
-
 from itertools import count, product
 
 import pytest

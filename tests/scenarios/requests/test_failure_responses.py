@@ -1,7 +1,5 @@
 """What a coordinator tells the client about a request that fails or is degraded."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the history in `kvctl why` claims no more than the events show."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests for the events that nodes emit about a key, from its first write to hint delivery."""
 
-from __future__ import annotations
-
 from kvctl.analysis.keys.key_history import describe_write, extract_writes, trace_effects
 from kvctl.analysis.keys.key_log import mentions_key
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

@@ -1,7 +1,5 @@
 """Tests that a key's history accounts for rebuilds, and for batches that omit the key."""
 
-from __future__ import annotations
-
 from kvctl.analysis.keys.key_log import KeyLog
 from kvctl_node.config import RepairConfig
 from kvctl_node.ports.outbox import KEYS_NAMED_MAX

@@ -1,7 +1,5 @@
 """What the tools say about late peers, given the snapshots of simulated nodes."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import msgspec

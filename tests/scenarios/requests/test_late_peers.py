@@ -1,7 +1,5 @@
 """Peers that are reachable but late: quorums, redirects, recovery, and what must not change."""
 
-from __future__ import annotations
-
 from itertools import count, permutations
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests that storing new keys in bulk gives the same result as storing them individually."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

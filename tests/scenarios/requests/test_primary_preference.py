@@ -1,7 +1,5 @@
 """Fallback nodes complete a quorum only if the client can get no quorum of primary replicas."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import count
 

@@ -1,7 +1,5 @@
 """Tests for `repair="none"`, and for the observers' fallback on nodes that reject it."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.client.client import Client

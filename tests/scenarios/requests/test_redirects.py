@@ -1,7 +1,5 @@
 """Which requests a slow node redirects, and where a node forwards a request beside a slow one."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import asdict, replace
 

@@ -1,7 +1,5 @@
 """Regression tests for bugs that the simulation found."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

@@ -1,7 +1,5 @@
 """Tests that requests in one frame share replica messages and a quorum."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

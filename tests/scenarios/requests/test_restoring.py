@@ -1,7 +1,5 @@
 """Tests for restoring keys from a backup through the coordinators of a simulated cluster."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

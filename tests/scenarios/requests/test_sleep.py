@@ -1,7 +1,5 @@
 """Tests for a machine that sleeps, and for clients that stay open while the clocks step forward."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.simulated_cluster.client_links import StreamFault

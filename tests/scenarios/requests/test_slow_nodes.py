@@ -1,7 +1,5 @@
 """Tests of how a client routes around a slow node and hedges reads. All times are simulated."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from itertools import count, islice
 

@@ -1,7 +1,5 @@
 """When a stale read asks the primaries, and which settings and topology it then relies on."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

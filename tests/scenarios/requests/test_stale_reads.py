@@ -1,7 +1,5 @@
 """Tests of `allow_stale`: the real client falls back on the primaries of a simulated cluster."""
 
-from __future__ import annotations
-
 from itertools import combinations, count
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the values that `watch` reads, and its lines for failed and stale reads."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the spans that all nodes record for a traced request."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from google.protobuf.json_format import Parse

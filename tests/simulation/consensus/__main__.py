@@ -1,7 +1,5 @@
 """Run the topology consensus simulation with a range of seeds."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import Counter

@@ -4,8 +4,6 @@ A schedule is a sequence of events that consensus must survive. It raises `Conse
 invariant fails. Afterward, all faults are healed and the nodes must converge on one topology.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection
 

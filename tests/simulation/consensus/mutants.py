@@ -1,7 +1,5 @@
 """Plausible consensus bugs, each implemented as a patch to the real classes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any

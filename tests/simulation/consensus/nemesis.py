@@ -4,8 +4,6 @@ A disk is destroyed only if the remaining nodes still form a quorum. Losing the 
 manual recovery, so such a run could never converge. All other faults can occur at any time.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import dataclass, field

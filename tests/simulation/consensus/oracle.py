@@ -8,8 +8,6 @@
    serve reads with the old placement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 The schedules must also catch every mutant.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -5,8 +5,6 @@ commit, and send. A process can crash before the commit, which discards the turn
 commit with only some of its messages sent.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Mutants of counters and sets. Each one violates a single rule."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests that directed schedules catch the mutants of counters and sets that `cases` omits."""
 
-from __future__ import annotations
-
 from inspect import signature
 
 import pytest

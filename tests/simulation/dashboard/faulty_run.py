@@ -1,7 +1,5 @@
 """A simulated cluster under random faults, and the hint queues that those faults leave on disk."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable

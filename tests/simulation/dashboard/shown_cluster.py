@@ -4,8 +4,6 @@ The dashboard receives the nodes' own status reports, and scans and resolves key
 client. The tests take their expected values from the simulated disks, links and processes instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import asynccontextmanager

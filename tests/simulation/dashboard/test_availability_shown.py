@@ -5,8 +5,6 @@
 * Kills, pauses, cuts, full disks and short delays get no caveat.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from functools import partial

@@ -1,7 +1,5 @@
 """Tests that the dashboard tells replicas that differ from writes in flight."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from kvctl.analysis.cluster_view.connectivity import serving_nodes

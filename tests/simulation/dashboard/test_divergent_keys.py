@@ -1,7 +1,5 @@
 """Tests that the dashboard lists exactly the keys whose concurrent versions have not met."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that the dashboard's fallback nodes and quorums are those that coordinators really use."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.model.ring_walk import walk_key

@@ -1,7 +1,5 @@
 """What the dashboard offers and explains to a user who has only just started a cluster."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -4,8 +4,6 @@ The expected depths come from the simulated disks, and the expected reasons from
 run has injected. Neither passes through a node's status reports.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from unittest.mock import Mock
 

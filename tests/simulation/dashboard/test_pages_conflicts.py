@@ -3,8 +3,6 @@
 Every write is blind and reaches all replicas, so a key has one sibling for each write to it.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Seeded runs that compare the drawn hint queues with the disks and the injected faults."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

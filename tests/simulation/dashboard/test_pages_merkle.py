@@ -4,8 +4,6 @@ No hint is delivered, so replicas differ until the run repairs them. Keys are wr
 share a Merkle leaf, and some exchanges only compare, so the figures in a row are not all equal.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Seeded runs that compare the drawn node table, gossip matrix and ring with the nodes."""
 
-from __future__ import annotations
-
 import re
 from itertools import combinations
 from statistics import median_low

@@ -1,7 +1,5 @@
 """Seeded runs that compare the steps drawn for a key with the disks that its write reaches."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,8 +4,6 @@ Each write has a unique value. The run records which values a write had seen fro
 read, or for a plain put, from what the disks held. It never consults a vector clock or an event.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -4,8 +4,6 @@ The clusters have up to 12 nodes in one or two data centers, and most are stoppe
 a membership change.
 """
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Tests that a failed undo neither loses its change nor blocks the older ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.client import Client

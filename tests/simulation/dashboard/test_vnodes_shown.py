@@ -4,8 +4,6 @@ Nodes join, leave, change capacity and lose their disks, with and without data c
 a new disk stays cut off for a while, and the dashboard is reopened at random moments.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from itertools import count

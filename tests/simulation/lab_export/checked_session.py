@@ -1,7 +1,5 @@
 """A lab session in which the simulation's oracle checks every step."""
 
-from __future__ import annotations
-
 from kvctl.extensions.lab.steps.args import StepError
 from kvctl.extensions.lab.steps.session import Run, StepResult
 from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster

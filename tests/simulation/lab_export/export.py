@@ -1,7 +1,5 @@
 """Reproduction of a failed simulation run as a minimal lab script."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import product

@@ -1,7 +1,5 @@
 """A simulation run that records the delivery of each message, for replay in the lab."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

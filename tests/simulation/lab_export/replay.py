@@ -6,8 +6,6 @@ similar recorded one. It drops or duplicates the message if the recorded one was
 duplicated, and schedules delivery for the recorded arrival time.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The lab must open the script just before the failing step.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

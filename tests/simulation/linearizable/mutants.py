@@ -1,7 +1,5 @@
 """Mutants of the Paxos protocol. Each one violates a single rule."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests that every Paxos mutant fails a directed schedule. `cases` has the random runs."""
 
-from __future__ import annotations
-
 from inspect import getmembers, isfunction
 
 import pytest

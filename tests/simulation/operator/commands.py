@@ -7,8 +7,6 @@ The operator keeps the expendable disks a minority, and force-removes only those
 in a single data center. It shrinks only in `recovery`, because clients choose quorums up to N.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable
@@ -207,7 +205,7 @@ class Operator:
                 try:
                     plan = members.begin(change := build(), timeout_s=TIMEOUT_S)
                     break
-                except (UnavailableError, ClusterUnreachableError):
+                except UnavailableError, ClusterUnreachableError:
                     if attempt == ATTEMPTS:
                         raise
                     world.driver.sleep(RETRY_DELAY_S)

@@ -1,7 +1,5 @@
 """A `Deployment` of simulated hosts, on which the code behind `kvctl node` runs unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial

@@ -5,8 +5,6 @@ configuration or the registry, or the start or stop of a process. Each topology 
 decide while the command waits counts as a step too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from msgspec.structs import asdict

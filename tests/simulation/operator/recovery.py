@@ -4,8 +4,6 @@ Once the replicas have converged, any N - 1 disks can be lost without losing dat
 than the fault budget allows while clients write. The voters may then have no quorum left.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import TYPE_CHECKING

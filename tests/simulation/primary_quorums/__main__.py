@@ -1,7 +1,5 @@
 """Check that primary replicas serve every request that they can, for a range of seeds."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -1,7 +1,5 @@
 """Generated overlapping faults, and the quorums of primary replicas that they leave available."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field

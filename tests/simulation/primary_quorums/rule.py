@@ -7,8 +7,6 @@ keys use one long-lived client, and the others a new client for each request, as
 Run `python -m tests.simulation.primary_quorums --seeds 200` to try many seeds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Primary replicas serve every request that they can, but would not without each mechanism."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.primary_quorums.faults import Faults, Scenario, draw_scenario

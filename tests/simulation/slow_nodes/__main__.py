@@ -1,7 +1,5 @@
 """Compare the client with and without detours and hedged reads, for a range of seeds."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from concurrent.futures import ProcessPoolExecutor

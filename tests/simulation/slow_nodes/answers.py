@@ -11,8 +11,6 @@ may return stale data.
 Run `python -m tests.simulation.slow_nodes --answers --seeds 100` to try many seeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

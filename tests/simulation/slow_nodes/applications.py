@@ -4,8 +4,6 @@ A step is the pause before a request, and a function that makes the request on a
 The programs ignore the results, which `run` reads from `Client.remembered`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Callable, Iterable

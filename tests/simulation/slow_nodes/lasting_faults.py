@@ -8,8 +8,6 @@ no fallback node replaces a replica that is reachable.
 Run `python -m tests.simulation.slow_nodes --lasting --seeds 50` to try many seeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -23,8 +23,6 @@ node's rejection arrives before the client marks the node as silent. Any two run
 their costs are compared only if the client took a detour.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import ceil
 

@@ -1,7 +1,5 @@
 """One run of a scenario: the real client against simulated nodes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The habits of an application, and the fault that it meets. Times are in simulated seconds."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ A change to `draw_scenario` or to the timing gives a seed another run, which may
 testing anything. Each probe returns a list that gets an entry whenever its situation occurs.
 """
 
-from __future__ import annotations
-
 from kvctl.client.client import Client
 from kvctl.client.detours import Detours
 from kvctl.client.hedging import HEDGE_AFTER_S

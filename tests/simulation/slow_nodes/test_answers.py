@@ -1,7 +1,5 @@
 """Slow links and disks cause no wrong answer, but would if a fallback replaced a slow node."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

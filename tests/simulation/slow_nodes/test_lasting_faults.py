@@ -1,7 +1,5 @@
 """A slow node costs no more requests than a dead one, and mutants that make it cost more."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.coordinator.redirects import Redirector

@@ -1,7 +1,5 @@
 """A few seeds of the search, the habits that once defeated the client, and mutants of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.client import slow_nodes

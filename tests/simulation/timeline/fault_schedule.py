@@ -1,7 +1,5 @@
 """The seeded plan of a game day: two to four faults that overlap or repeat, and often a change."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 from typing import NamedTuple

@@ -6,8 +6,6 @@ measured client. Another client writes to all replicas and reports nothing, like
 `kvctl put -w all`.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 The truth comes from the schedule of faults and from the nodes' memory, never from their events.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Checks of the timeline's rows against what happened in a game day, and what each node knew."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product

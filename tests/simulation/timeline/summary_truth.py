@@ -1,7 +1,5 @@
 """Checks of the incidents' summaries, read as a user would, against what happened in a game day."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 The checks read the sentences as a user would, and compare them with what happened in the run.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """A finished request as its client saw it, after all retries."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.extensions.check.history.operation import Outcome

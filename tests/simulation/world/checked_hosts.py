@@ -3,8 +3,6 @@
 Both the simulation and its replay in the lab run on these hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The history of the clients' calls, and the checks on what the client library reported."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import TYPE_CHECKING
 

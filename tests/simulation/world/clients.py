@@ -4,8 +4,6 @@ A long-lived client sends all writes of a key to one replica. To make coordinato
 also name a node with `via`, and replace their client with a new one, which picks a random node.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from contextlib import suppress

@@ -4,8 +4,6 @@ The readings bound the time that a node used when it decided whether a value had
 only one host has had a wrong clock, they must also stay close to the true time (invariant 28).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from itertools import islice, takewhile

@@ -5,8 +5,6 @@ commits or sends it. A version that a crash discards before then is treated as i
 existed.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine

@@ -4,8 +4,6 @@ A drill starts from a converged cluster, so it can exceed the fault budget and s
 survive. It inherits whatever the run has left behind, such as watermarks and pruned clocks.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from itertools import count

@@ -10,8 +10,6 @@ the restore, some of those keys are recreated with a causal context that predate
 runs with membership changes, a member also leaves, so that other nodes take over its ranges.
 """
 
-from __future__ import annotations
-
 import random
 from typing import TYPE_CHECKING
 

@@ -8,8 +8,6 @@ not supersede the second.
 Evictions are detected from changes to the records on disk, never from what a node reports.
 """
 
-from __future__ import annotations
-
 from kvctl_node.causality.causal_context import Dot, split_actor
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, IdempotencyLog, IdempotencyRecord
 from tests.simulation.world.history import Version

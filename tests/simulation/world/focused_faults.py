@@ -1,7 +1,5 @@
 """Faults that strike during one protocol, whose rounds are too short for a timer to hit often."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from typing import TYPE_CHECKING, get_args

@@ -4,8 +4,6 @@ A request is identified by (client, sequence), and a version by its dot. A retri
 up with more than one dot, although it normally should not. A superseded value must never reappear.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from dataclasses import dataclass, field
 from enum import Enum

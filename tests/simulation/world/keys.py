@@ -1,7 +1,5 @@
 """The kinds of key in a run. A key's prefix determines its operations and its checker."""
 
-from __future__ import annotations
-
 from enum import Enum
 from functools import cache
 

@@ -4,8 +4,6 @@ The nemesis injects faults until `heal` is called. Temporary faults also expire 
 its own random number generator, so observing a run does not change the faults.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection
 from functools import partial

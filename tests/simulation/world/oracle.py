@@ -17,8 +17,6 @@ Requests and responses are observed at the nodes, so responses that arrive after
 timed out are checked too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache

@@ -5,8 +5,6 @@ proposed after it. Clients rarely see a violation, because a write with an unkno
 linearized at any later time.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """Progress checks on a converged cluster: it serves under a lasting fault, and records shrink."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from typing import TYPE_CHECKING

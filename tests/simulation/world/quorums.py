@@ -5,8 +5,6 @@ centers (see `kvctl_node.config.data_centers`). A client's guarantees follow fro
 alone: two quorums overlap if no disjoint sets of replicas can satisfy both.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field

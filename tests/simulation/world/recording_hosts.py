@@ -3,8 +3,6 @@
 The steps are printed with a violation, and `lab_export` replays them.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ condition is a read of the value that it reports. An expiry is a compare-and-del
 effect once any node's clock has passed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 

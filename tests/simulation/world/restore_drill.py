@@ -10,8 +10,6 @@ differ, or a deleted key whose range is corrupt on the only replica that was not
 Some seeds then wipe all replicas of a key together, and restore their backups one at a time.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Replication is suspended, so the records stay as they are and the result of each scan is known.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection
 from contextlib import suppress

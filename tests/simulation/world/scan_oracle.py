@@ -5,8 +5,6 @@ stayed unchanged, and the writes that had been acknowledged. If the records stay
 nodes that respond are known, `MergeOracle` can check the exact result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from functools import reduce
 from typing import TYPE_CHECKING

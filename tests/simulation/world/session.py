@@ -1,7 +1,5 @@
 """A real `kvctl.client.Client` on the simulated network, whose calls are reported to the oracle."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """The only user of a healed cluster, whose requests use every replica and must succeed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from itertools import count

@@ -11,8 +11,6 @@ The last two checks examine every record, so they do not run on each message. Th
 activates another ring or finishes rebuilding a range, which changes the replicas that reads use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from kvctl.extensions.simulated_cluster.hosts import Host

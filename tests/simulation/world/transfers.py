@@ -1,7 +1,5 @@
 """Scans, backups, restores and loads, run by the same code as the CLI's commands."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 These checks hold for any mix of updates, deletes, loads and restores.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Set
 

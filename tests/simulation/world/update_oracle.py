@@ -4,8 +4,6 @@ The increments of a key are distinct powers of four, so each base-4 digit of a t
 of times that one increment was applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from kvctl.extensions.check.history.operation import Outcome

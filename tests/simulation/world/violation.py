@@ -1,7 +1,5 @@
 """The numbered invariants, and the exception that reports a violation."""
 
-from __future__ import annotations
-
 import traceback
 from typing import Final
 

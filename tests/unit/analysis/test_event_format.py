@@ -1,7 +1,5 @@
 """Tests for formatting events as sentences and grouping related events."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Tests for deriving causes from trace clocks, and exporting ShiViz logs."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Tests that the baseline is measured while the nodes are idle and leaves no process running."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import psutil

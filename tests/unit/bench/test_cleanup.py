@@ -1,7 +1,5 @@
 """Tests for the keys that a cleanup of all runs must spare."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import MagicMock

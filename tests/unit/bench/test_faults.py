@@ -1,7 +1,5 @@
 """What a benchmark reports about stalls and lost data, on a simulated cluster."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

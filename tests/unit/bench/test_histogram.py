@@ -1,7 +1,5 @@
 """Tests for histogram percentiles, compared with exact percentiles of the raw samples."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

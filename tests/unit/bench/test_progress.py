@@ -1,7 +1,5 @@
 """Tests for a benchmark's intervals and its longest time without a write, on a manual clock."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests for the rows that a benchmark publishes for the dashboard."""
 
-from __future__ import annotations
-
 import json
 import time
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests that the benchmark workload detects every incorrect response, with no false positives."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

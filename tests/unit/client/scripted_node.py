@@ -4,8 +4,6 @@ All scripted nodes in a test share one store, so together they respond like a cl
 replaces `on_request` to reject requests, ignore them, or close the connection.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests of a request's timestamps, which decide whether a node may still apply an attempt."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

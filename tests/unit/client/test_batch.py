@@ -1,7 +1,5 @@
 """Tests for batched requests: coalescing, limits, ordering, callbacks and routing."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

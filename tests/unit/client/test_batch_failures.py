@@ -1,7 +1,5 @@
 """Tests that a batch raises exactly if the caller has not seen one of its failures."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that every method of a batch passes on its arguments, against simulated nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Tests for how the client validates an expiry, derives it from a TTL and reuses it in retries."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for client behavior when nodes reject requests, disconnect, stop responding or are down."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """Tests for how the client handles rejections, `via`, and node failures during long-term use."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any

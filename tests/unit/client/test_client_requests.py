@@ -1,7 +1,5 @@
 """Tests for single requests to scripted nodes: results, arguments, scans and admin commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the choice of a substitute for a slow node, and for the keys that must not move."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for failing over from a node that is stopping, or that loses reads and writes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.client.clock import monotonic

@@ -1,7 +1,5 @@
 """Tests for clients in a process with a low limit on open files, each in a subprocess."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.protocol.client_messages import ClientPut

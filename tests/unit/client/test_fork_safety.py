@@ -3,8 +3,6 @@
 Failures here are hangs, so each program runs in a subprocess with a timeout.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

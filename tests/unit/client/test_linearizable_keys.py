@@ -1,7 +1,5 @@
 """Tests for the routing, conditions and failures of requests for linearizable keys."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack, closing
 

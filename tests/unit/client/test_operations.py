@@ -1,7 +1,5 @@
 """Tests that every client derives its methods from the definitions in `operations`."""
 
-from __future__ import annotations
-
 import inspect
 import pydoc
 

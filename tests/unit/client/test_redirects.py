@@ -1,7 +1,5 @@
 """Tests for how the client handles a slow node that sends a request elsewhere."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import chain
 from types import SimpleNamespace

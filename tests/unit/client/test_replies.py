@@ -1,7 +1,5 @@
 """Tests for what the client makes of late responses and health checks, on simulated nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for get and put results, as Python objects and as JSON."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.client.results import GetResult, PutResult, encode_value

@@ -1,7 +1,5 @@
 """Tests for coordinator selection and request coalescing, based on the state of each connection."""
 
-from __future__ import annotations
-
 import threading
 from random import Random
 from unittest.mock import Mock

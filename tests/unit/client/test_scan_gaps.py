@@ -1,7 +1,5 @@
 """Tests for how a partial scan chooses its coordinator and records the data that it missed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Tests for the timing and the evidence of `SlowNodeDetector`, with scripted health checks."""
 
-from __future__ import annotations
-
 from itertools import count, pairwise
 from math import inf
 from random import Random

@@ -3,8 +3,6 @@
 `tests/scenarios/requests/test_stale_reads.py` covers the rules against real nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

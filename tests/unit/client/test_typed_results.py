@@ -1,7 +1,5 @@
 """Tests that a read combines the siblings of a counter or a set, and never shows one of them."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 

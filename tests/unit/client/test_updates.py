@@ -1,7 +1,5 @@
 """Tests for sending updates of counters and sets, which must never be applied twice."""
 
-from __future__ import annotations
-
 import pytest
 
 import kvctl

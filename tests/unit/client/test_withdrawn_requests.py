@@ -1,7 +1,5 @@
 """Tests for requests that their caller stops waiting for, while a node is stalled."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

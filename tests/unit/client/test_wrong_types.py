@@ -1,7 +1,5 @@
 """Tests that no argument of a client method raises a raw `TypeError` or `AttributeError`."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Iterator

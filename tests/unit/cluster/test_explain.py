@@ -1,7 +1,5 @@
 """Tests for what `kvctl config` says about reads that have no quorum."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cluster.config.explain import explain

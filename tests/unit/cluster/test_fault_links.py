@@ -1,7 +1,5 @@
 """Tests for the links affected by a network partition, an isolation or a link expression."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for waiting on a flush, compaction or salvage when nodes are slow or down."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for what `heal` records and waits for, with the nodes' responses scripted."""
 
-from __future__ import annotations
-
 import shutil
 from functools import partial
 from pathlib import Path

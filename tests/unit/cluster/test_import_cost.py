@@ -1,7 +1,5 @@
 """Tests that kvctl modules import no heavy dependencies and that every public name resolves."""
 
-from __future__ import annotations
-
 import builtins
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for the links that `heal` and `resume` wait for."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 from unittest.mock import MagicMock, Mock

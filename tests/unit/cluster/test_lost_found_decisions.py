@@ -1,7 +1,5 @@
 """The decisions of `kvctl recover`, on seeded histories of one key."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for how `kvctl doctor --fix` compares `lost+found` with the cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import MagicMock, Mock
 

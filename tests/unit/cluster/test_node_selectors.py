@@ -3,8 +3,6 @@
 No nodes run here. The tests read the fault file that each node loads at startup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

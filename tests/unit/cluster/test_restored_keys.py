@@ -1,7 +1,5 @@
 """The list of the linearizable keys that were restored from an entry in `lost+found`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kvctl.cluster.lost_found.restored_keys import add_restored_key, read_restored_keys

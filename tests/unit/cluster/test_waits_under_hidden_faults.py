@@ -1,7 +1,5 @@
 """Tests that waits take a hidden cut into account without naming it, before the nodes notice it."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

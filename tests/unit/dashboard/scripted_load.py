@@ -1,7 +1,5 @@
 """Scripted polls of three nodes that count their requests, and the reports of their clients."""
 
-from __future__ import annotations
-
 from typing import Any, Self
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Tests for `kvctl dashboard --cast` that need no running dashboard."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for following a key's history in the nodes' event logs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from kvctl.analysis.keys.key_log import KeyLog

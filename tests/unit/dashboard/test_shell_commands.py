@@ -1,7 +1,5 @@
 """Tests for how the dashboard adapts and wraps the commands that it recommends."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for starting, routing and stopping the background traffic, with a store in memory."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext

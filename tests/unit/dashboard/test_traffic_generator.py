@@ -1,7 +1,5 @@
 """Tests for a client of the background traffic, with a scripted store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import MagicMock, call

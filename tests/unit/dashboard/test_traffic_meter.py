@@ -1,7 +1,5 @@
 """Tests for the totals of the background traffic."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from types import SimpleNamespace

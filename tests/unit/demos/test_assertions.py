@@ -1,7 +1,5 @@
 """Tests for evaluating a scenario check as passed, failed or inconclusive."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

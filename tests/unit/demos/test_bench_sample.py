@@ -1,7 +1,5 @@
 """Tests for the verdict of a sample whose requests have not all completed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests that `kvctl run --check` reports each mistake once, on its line, and nothing else."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that a step's subprocess stays within its limits, and leaves nothing running."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests that a scenario undoes its faults on an existing cluster, however it ends."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Tests for narrating a scenario in the dashboard: paging, commands, and quitting early."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack

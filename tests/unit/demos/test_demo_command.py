@@ -1,7 +1,5 @@
 """Tests for the `kvctl demo` and `kvctl run` commands, and their console transcript."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for whom `stop` interrupts and what it concludes, on a scripted session of processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

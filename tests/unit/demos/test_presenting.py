@@ -1,7 +1,5 @@
 """Tests of when a scenario waits for its presenter, with and without `--from`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests for the scenario runner's verdicts, using scripted commands and a fake clock."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for the period of each sample, and for its wait for requests, on a virtual clock."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for steps that use a file beside their scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

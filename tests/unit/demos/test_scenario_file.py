@@ -1,7 +1,5 @@
 """Tests for parsing scenario files and reporting errors in them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the selector language that extracts values from a command's JSON output."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for steps that could block a run, run a program, or contain shell syntax."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that `stop` drains a pipeline, and never blames a program for an error that it causes."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

@@ -1,7 +1,5 @@
 """Tests for the validation and verdicts of steps that sleep or use a background workload."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

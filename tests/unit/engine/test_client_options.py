@@ -1,7 +1,5 @@
 """Tests that each way to connect passes all options to the client's constructor."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests that each configuration file change is applied and reported, or rejected by name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import reduce

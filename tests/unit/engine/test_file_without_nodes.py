@@ -1,7 +1,5 @@
 """Tests for configuration files that leave the nodes to the options of `kvctl up`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that hold for every kind of problem, in each display and in a recording."""
 
-from __future__ import annotations
-
 import re
 from string import Formatter
 

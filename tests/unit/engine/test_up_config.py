@@ -1,7 +1,5 @@
 """Tests that `up` merges options into an existing configuration or reports the conflict."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that `@NAME` selects a zone if no data center has that name."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.demos.command_executor import run_on_engine

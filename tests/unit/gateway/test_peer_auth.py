@@ -1,7 +1,5 @@
 """Tests that only an open socket of this user counts as the owner's, with the real kernel."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

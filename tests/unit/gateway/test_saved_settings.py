@@ -1,7 +1,5 @@
 """Tests that a running gateway applies its saved settings, in front of scripted nodes."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import socket

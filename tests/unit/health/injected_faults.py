@@ -1,7 +1,5 @@
 """Factories for the faults that the predictions take into account."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that predicted availability matches the coordinator's replica selection in every range."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from itertools import permutations

@@ -1,7 +1,5 @@
 """Tests for what `kvctl status` concludes from the nodes' snapshots and the cluster's settings."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for what the nodes will conclude from a fault. The replica timeout is 2 seconds."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.health.impairments import Impairments

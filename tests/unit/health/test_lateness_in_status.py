@@ -1,7 +1,5 @@
 """Tests for how the nodes' reports of late peers reach the status document and the metrics."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for the problems that a node reports in its snapshot."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cluster.monitoring.poll import polled_status

@@ -3,8 +3,6 @@
 The primaries are the nodes numbered 1 to 3, and the others are fallback nodes, in their order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Any
 

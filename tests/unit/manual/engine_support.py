@@ -1,7 +1,5 @@
 """The manual's table of which commands work on which engine, generated from the capabilities."""
 
-from __future__ import annotations
-
 from kvctl.cli.parsing import Command
 from kvctl.cli.registration import all_commands
 from kvctl.cluster.engine import BuiltinEngine

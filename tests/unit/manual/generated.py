@@ -5,8 +5,6 @@ the page is complete wherever it is read. `python -m tests.cluster.examples` reg
 descriptions come from the attribute docstrings of each Struct.
 """
 
-from __future__ import annotations
-
 import ast
 import functools
 import inspect

@@ -5,8 +5,6 @@ The page describes a shared group of fields once, and refers to it from the othe
 shared field is repeated, so that the reader does not have to look it up.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby

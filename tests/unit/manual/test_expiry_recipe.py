@@ -1,7 +1,5 @@
 """Tests of the recipe for extending a TTL, as the `expiry` page prints it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that the manual covers everything in the code and mentions nothing that does not exist."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the name of each mechanism leads to its demo and its section of the manual."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.demos.command_executor import CommandResult, run_in_process

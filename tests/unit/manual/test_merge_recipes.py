@@ -1,7 +1,5 @@
 """Tests that the documented ways to merge siblings cope with a tombstone among them."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

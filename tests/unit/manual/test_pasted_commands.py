@@ -3,8 +3,6 @@
 An interactive zsh does not recognize comments, so it passes `# text` to the command as arguments.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the `python` and `json` pages omit only what they describe somewhere else."""
 
-from __future__ import annotations
-
 import inspect
 import re
 

@@ -1,7 +1,5 @@
 """Tests that the code in the manual and in `--help` can be copied from a terminal."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for when a node must start a new actor epoch."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the node process: startup, shutdown, exit codes and error reports."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for deciding whether lost nodes may have held the only copies of a write."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig

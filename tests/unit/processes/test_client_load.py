@@ -1,7 +1,5 @@
 """Tests for the size of the client load log, and for lines that cannot be parsed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

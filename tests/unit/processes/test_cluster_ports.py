@@ -1,7 +1,5 @@
 """Tests for choosing free, distinct ports for nodes, and reporting port conflicts."""
 
-from __future__ import annotations
-
 import os
 import random
 import socket

@@ -1,7 +1,5 @@
 """Tests for identifying a process by its PID, start time and nonce. A zombie counts as dead."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

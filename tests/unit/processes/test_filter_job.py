@@ -1,7 +1,5 @@
 """Tests of when a filter has finished, and of what an interrupt leaves running."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the operator log's size and numbering, and for the signals that it records."""
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that suspending a command neither fails it nor blocks other commands."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

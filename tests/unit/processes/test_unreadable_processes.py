@@ -1,7 +1,5 @@
 """Tests of the code that reads other processes, while macOS denies it access to them."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import closing

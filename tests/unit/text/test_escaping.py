@@ -1,7 +1,5 @@
 """Tests that displayed data cannot control the terminal and that commands are quoted."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

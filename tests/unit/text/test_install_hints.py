@@ -1,7 +1,5 @@
 """Tests of the commands that install optional packages."""
 
-from __future__ import annotations
-
 import sys
 import tomllib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for splitting a JSON stream into objects, and for recovering from malformed ones."""
 
-from __future__ import annotations
-
 import io
 import json
 import tracemalloc

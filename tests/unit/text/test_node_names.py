@@ -1,7 +1,5 @@
 """Tests for sorting and formatting node names."""
 
-from __future__ import annotations
-
 from kvctl.text.node_names import format_names, natural_order
 
 

@@ -1,7 +1,5 @@
 """Tests for an error whose hint keeps its commands as words."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

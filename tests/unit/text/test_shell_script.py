@@ -1,7 +1,5 @@
 """Tests for reading shell-quoted commands, with real shells and jq as the reference."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for parsing external store URLs without exposing their passwords."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

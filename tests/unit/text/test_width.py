@@ -1,7 +1,5 @@
 """Tests for measuring and truncating text in terminal cells."""
 
-from __future__ import annotations
-
 import sys
 import unicodedata
 

@@ -1,7 +1,5 @@
 """Tests that text wraps between words, and never inside a command."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.text.wrap import wrap_text

@@ -1,7 +1,5 @@
 """Tests for concurrent backups, and restores while replicas are lagging."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from unittest.mock import MagicMock, Mock

@@ -7,8 +7,6 @@
 * If the user sets `authenticator`, the proxy leaves the node's CQL clients to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Iterable

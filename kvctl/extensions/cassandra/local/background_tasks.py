@@ -6,8 +6,6 @@
 A timer ends a `--for` or a `--ttl`. It does nothing if a later command has canceled its action.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

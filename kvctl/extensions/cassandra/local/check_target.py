@@ -1,7 +1,5 @@
 """A local Cassandra cluster as the target of `kvctl check`, which adds network partitions."""
 
-from __future__ import annotations
-
 import time
 
 from kvctl.engine.base import Engine

@@ -10,8 +10,6 @@
 Process IDs are not stored, because `processes` finds processes by their command lines.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

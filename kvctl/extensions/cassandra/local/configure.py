@@ -1,7 +1,5 @@
 """Reading and changing a cluster's settings, for `kvctl config` and `kvctl up --set`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kvctl.engine.config_diff import with_setting

@@ -4,8 +4,6 @@ A semicolon ends a statement unless it is in a comment, a string, a quoted name,
 batch. The last statement needs no semicolon.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

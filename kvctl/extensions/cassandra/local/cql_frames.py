@@ -8,8 +8,6 @@ segment of whole messages, or all segments of a large message.
 Anything else, such as TLS, passes through unchanged, and is never counted.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ A fault with `first` drops or delays single frames. CQL multiplexes its requests
 stays usable for the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable

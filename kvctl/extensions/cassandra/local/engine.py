@@ -1,7 +1,5 @@
 """The engine for a named cluster of Cassandra nodes that kvctl runs on this host."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress

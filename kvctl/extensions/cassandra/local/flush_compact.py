@@ -1,7 +1,5 @@
 """`kvctl flush` and `compact`, which run nodetool and measure the SSTables on disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path

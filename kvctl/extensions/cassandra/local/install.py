@@ -6,8 +6,6 @@ in a CI job.
 A version is a series such as `4.1`, or a release such as `4.1.7`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -3,8 +3,6 @@
 The module flags are those of the server's `conf/jvm17-server.options`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple

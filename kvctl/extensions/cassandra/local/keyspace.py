@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLC0415 - the driver is optional and slow to import
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import Any, NamedTuple

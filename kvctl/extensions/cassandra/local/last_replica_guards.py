@@ -1,7 +1,5 @@
 """The guards against losing the data of any keyspace when nodes are removed or wiped."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from os.path import lexists
 

@@ -6,8 +6,6 @@ dead node could lock everyone out. kvctl therefore creates its own superuser, an
 `system_auth` to every node.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter
 

@@ -3,8 +3,6 @@
 This module implements `kvctl.engine.inventory.Inventory`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path

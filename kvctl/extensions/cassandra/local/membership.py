@@ -5,8 +5,6 @@
 recorded steps, so interrupting it does not affect the change.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Starting a cluster's proxy, and injecting, listing and healing its network faults."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 

@@ -1,7 +1,5 @@
 """A node's configuration files and command line, which are generated at every start."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 The log is the only source of a node's failure detector verdicts that needs neither JMX nor a JVM.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from pathlib import Path

@@ -4,8 +4,6 @@ Each function takes node names, and returns those whose state it changed. Killin
 timers are in `kvctl.processes.supervisor`.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Running nodetool against a node's JMX port."""
 
-from __future__ import annotations
-
 import math
 import subprocess
 import threading

@@ -4,8 +4,6 @@ Every process has its cluster's directory and its role on its command line, so i
 if the command that started it was killed, or the directory was deleted. A node's role is its name.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

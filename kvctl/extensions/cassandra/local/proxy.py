@@ -13,8 +13,6 @@ A cut link discards bytes without closing the connection, as a real network woul
 then unusable, so the proxy closes the connection when the link heals, and the sender reconnects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys
@@ -190,7 +188,7 @@ class Proxy:
             relays.append(asyncio.create_task(self._relay(reader, upstream, link)))
             relays.append(asyncio.create_task(self._relay(replies, writer, reverse)))
             await asyncio.wait(relays, return_when=asyncio.FIRST_COMPLETED)
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             return  # a node is down, which its peer learns from the closed connection
         finally:
             for relay in relays:

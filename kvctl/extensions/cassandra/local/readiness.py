@@ -1,7 +1,5 @@
 """Waiting for nodes to start, and explaining why one did not."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Collection, Mapping

@@ -4,8 +4,6 @@ nodetool reports only overall progress. The differences between each pair of rep
 log of the node that coordinates the repair. Cassandra compares token ranges and never counts keys.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections import Counter

@@ -7,8 +7,6 @@ The current settings come from a node over CQL. The nodes' logs supply what that
   exist only on the nodes that were its replicas when it was written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The checks that run before any node starts: the Python driver, Java and memory."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -10,8 +10,6 @@ That makes `up` idempotent, and lets a reset choose the cheapest way back:
 
 # ruff: noqa: PLC0415 - the driver is optional and slow to import
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ module rejects the settings that kvctl must control, and `settings_check` has Ca
 the others.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

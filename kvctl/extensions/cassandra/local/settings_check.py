@@ -5,8 +5,6 @@ directory with a JMX port that is not a number. It parses that port right after 
 configuration, and before it opens any socket, so the error that ends it shows how far it got.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tempfile

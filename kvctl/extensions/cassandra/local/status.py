@@ -1,7 +1,5 @@
 """Health checks that combine each node's CQL status with the state of its local process."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kvctl.engine.problems import Problem, ProblemKind

@@ -4,8 +4,6 @@ A timer has failed if its action is still scheduled and still needed, but its pr
 covers a timer that was killed or could not take the lock, neither of which can update the state.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import psutil

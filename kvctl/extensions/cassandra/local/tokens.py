@@ -4,8 +4,6 @@ kvctl assigns tokens itself, so that all nodes can start at the same time and a 
 same replicas in every new cluster of the same shape.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

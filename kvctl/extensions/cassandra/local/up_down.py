@@ -1,7 +1,5 @@
 """`kvctl up` and `kvctl down` for a local Cassandra cluster."""
 
-from __future__ import annotations
-
 import os
 import time
 import uuid
@@ -290,5 +288,5 @@ def _load_if_usable(directory: CassandraDirectory, caller: Caller) -> LocalClust
         return LocalCluster(directory, caller) if directory.exists() else None
     except NewerFormatError:
         raise
-    except (ConfigError, HomeError):
+    except ConfigError, HomeError:
         return None

@@ -6,8 +6,6 @@ Each argument is a `ProcessIdentity` in JSON. A process that does not match its 
 alone, because its pid may have been reused.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -9,8 +9,6 @@ A sum below the lower bound is missing an increment; after convergence, that inc
 sum above the upper bound includes a rejected increment or counts an increment twice.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate

@@ -26,8 +26,6 @@ the number of concurrent operations in the worst case, and grows only with the l
 when concurrency is low. `states_max` bounds the search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 

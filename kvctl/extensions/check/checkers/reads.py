@@ -10,8 +10,6 @@ These guarantees apply to every read:
   concurrent value counts as a lost write; see `durability`.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 

@@ -17,8 +17,6 @@ Source: Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experime
 2020.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence, Set
 from graphlib import CycleError, TopologicalSorter

@@ -19,8 +19,6 @@ any delete that had been invoked. The relation is that of version vectors (Dynam
 section 4.4), but uses values instead of clocks so that it also works for stores without clocks.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Iterator, Sequence

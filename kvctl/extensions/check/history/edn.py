@@ -8,8 +8,6 @@ becomes a sorted tuple because its elements can appear in any order. The writer 
 types, and writes a `Keyword` as `:name`. Source: github.com/edn-format/edn.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

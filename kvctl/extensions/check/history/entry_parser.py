@@ -4,8 +4,6 @@ An entry names its key in a `key` field, or in one of the ways that `jepsen` des
 transaction becomes one line per step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ In both formats, entries follow one another or form an array. An incomplete last
 because it means that the writer was killed.
 """
 
-from __future__ import annotations
-
 import re
 from io import BytesIO
 from typing import IO, Any

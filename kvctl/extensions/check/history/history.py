@@ -1,7 +1,5 @@
 """The `History` class, which validates history lines and pairs them into operations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path

@@ -23,8 +23,6 @@ If the transactions have a valid order, so do the operations on each key. The `s
 checker tests whether the per-key orders are compatible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Any

@@ -13,8 +13,6 @@ continues under a new process number.
 Lines of the `nemesis` process describe faults; see `Fault`.
 """
 
-from __future__ import annotations
-
 from enum import Enum, StrEnum
 from typing import Any
 

@@ -4,8 +4,6 @@ Clients are threads, and one lock puts all lines in a total order. A client reco
 before it continues, so an operation that completed before another was invoked has the lower index.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from pathlib import Path

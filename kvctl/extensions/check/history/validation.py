@@ -1,7 +1,5 @@
 """Validation of history lines, and the error that reports each cause of a problem once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -6,8 +6,6 @@
 * `collection`: a set, a cart, an observed-remove set, a list and a counter.
 """
 
-from __future__ import annotations
-
 from kvctl.extensions.check.models.base import Model
 from kvctl.extensions.check.models.collection import (
     AppendList,

@@ -11,8 +11,6 @@ regardless of the order in which replicas received the changes (see
 value once.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Hashable, Sequence, Set
 from typing import Any, Final, NamedTuple

@@ -11,8 +11,6 @@ union, so an addition is never lost, but a removed element may reappear. An obse
 (Shapiro et al., 2011) has the same operations without that anomaly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The register model: a single value that each write replaces. A read may return siblings."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable, Sequence, Set

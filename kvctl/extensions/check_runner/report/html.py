@@ -1,7 +1,5 @@
 """Rendering of the report as a self-contained HTML page without scripts or network access."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib import resources
 

@@ -3,8 +3,6 @@
 Figures are rendered as SVG without scripts, embedded fonts or external links.
 """
 
-from __future__ import annotations
-
 import io
 import warnings
 from collections import defaultdict

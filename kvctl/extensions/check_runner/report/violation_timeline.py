@@ -12,8 +12,6 @@ client to the coordinator, on to the replicas, and back. A dot marks a replica t
 the value before the client received its response. This shows why a read missed a write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 
 from matplotlib import rc_context

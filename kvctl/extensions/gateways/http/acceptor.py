@@ -4,8 +4,6 @@ asyncio's server accepts its whole backlog before any protocol can reject a conn
 takes every free descriptor, and the gateway can neither identify a client nor open a file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable
@@ -43,7 +41,7 @@ class Acceptor:
         while len(self._starting) < STARTING_MAX:
             try:
                 accepted, _ = self._listener.accept()
-            except (BlockingIOError, ConnectionError):
+            except BlockingIOError, ConnectionError:
                 return
             except OSError:  # The system is out of descriptors or memory.
                 self._loop.remove_reader(self._listener)

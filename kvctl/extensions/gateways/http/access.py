@@ -9,8 +9,6 @@ serves no pages of its own, so it rejects every request that a page could have c
 * An image, script, frame or link sends no `Origin`, but its `Sec-Fetch-Site` is not `none`.
 """
 
-from __future__ import annotations
-
 import hmac
 from typing import Final
 

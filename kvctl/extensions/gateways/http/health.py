@@ -1,7 +1,5 @@
 """The poll behind `GET /health`, which the gateway assesses as `kvctl status --check` does."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from functools import partial
@@ -76,7 +74,7 @@ class PollingClient(AsyncClient):
         build = partial(self._builder.generic_request, PendingAdminRequest, request, node)
         try:
             return (await self._call(lambda: build(CHECK_TIMEOUT_S))).wait_for_reply()
-        except (UnavailableError, ClusterUnreachableError, InvalidRequestError):
+        except UnavailableError, ClusterUnreachableError, InvalidRequestError:
             return None  # A node that is still joining can be unknown to the client.
 
 

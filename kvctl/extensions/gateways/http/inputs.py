@@ -4,8 +4,6 @@ Anything that the gateway would otherwise ignore is rejected, so that a misspell
 silently weaken a quorum or store a value without its TTL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import re

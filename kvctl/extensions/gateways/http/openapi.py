@@ -1,7 +1,5 @@
 """The OpenAPI description of the HTTP gateway. Its schemas come from the CLI's JSON documents."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Only the request's method is examined, so no request can be applied. The rest of
 read, because closing a socket with unread data resets it, which can destroy the response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -5,8 +5,6 @@ a key that does not exist, and matches neither `*` nor any tag. Other keys have 
 because no check could stop a concurrent write on another replica.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """HTTP responses, and the mapping from errors to status codes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The operations of the HTTP API, and the routing of requests to them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ This uses aiohttp's low-level server, so that every response, including one to a
 be parsed, has the gateway's JSON error format and safety headers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
@@ -185,7 +183,7 @@ async def _handle(
         async with asyncio.timeout(api.stall_timeout_s):
             await response.prepare(request)
             await response.write_eof()
-    except (TimeoutError, ConnectionError):
+    except TimeoutError, ConnectionError:
         if request.transport is not None:  # the client has stopped reading
             request.transport.abort()
     return response

@@ -4,8 +4,6 @@
 to every client of the cluster, not only to those of this gateway.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from decimal import Context, Decimal

@@ -3,8 +3,6 @@
 Bit 0 is the most significant bit of the first byte. Only SETBIT needs a linearizable key.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl.extensions.gateways.redis.atomic_commands import update_atomically

@@ -1,7 +1,5 @@
 """Blocks, which are the commands that run atomically: a transaction, or a single script."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

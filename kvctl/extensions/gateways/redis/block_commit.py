@@ -12,8 +12,6 @@ Adjacent blocks on a key form a group, which proceeds in rounds of `read_modify_
 4. An aborted block contributes no write, and does not affect the others.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 from typing import Final

@@ -5,8 +5,6 @@ fill in the reply later. A handler that needs only a `KeyContext` is registered 
 and then also runs inside transactions and scripts.
 """
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping

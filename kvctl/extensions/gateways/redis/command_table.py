@@ -3,8 +3,6 @@
 `dispatch` adds those. They cannot be listed here, because they look up commands in this table.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kvctl.extensions.gateways.redis.atomic_commands import ATOMIC_COMMANDS

@@ -1,7 +1,5 @@
 """Connection and server commands, such as PING, AUTH, HELLO, CLIENT and CONFIG."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from typing import Final

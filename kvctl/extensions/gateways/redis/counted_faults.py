@@ -5,8 +5,6 @@ been sent. The connection's next write is then that command's reply, however the
 was split into packets.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Final

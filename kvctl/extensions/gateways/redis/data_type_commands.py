@@ -4,8 +4,6 @@ A node applies each update, so none needs a read. On a linearizable key, an incr
 integer that the key holds. On any other key, it updates a convergent counter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple

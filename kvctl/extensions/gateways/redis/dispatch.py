@@ -1,7 +1,5 @@
 """Command dispatch, including the reasons for rejecting unsupported Redis commands."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kvctl.extensions.gateways.redis.atomic_commands import NO_ATOMIC_UPDATE

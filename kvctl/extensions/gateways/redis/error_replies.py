@@ -1,7 +1,5 @@
 """The description of a refused command in the gateway's `error_log`, without its values."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from kvctl.extensions.gateways.error_log import ErrorLog

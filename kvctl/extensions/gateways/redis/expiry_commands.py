@@ -7,8 +7,6 @@ versions of several nodes.
 Argument errors use the exact wording of Redis 7, and are detected in the same order.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial

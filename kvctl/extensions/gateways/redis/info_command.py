@@ -1,7 +1,5 @@
 """INFO, which describes the gateway and reports the count from `key_counter`."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 

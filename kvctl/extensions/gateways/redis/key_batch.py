@@ -4,8 +4,6 @@ There are two implementations. `kvctl.client.batch.Batch` sends the requests to 
 documents their semantics. Inside a transaction or a script, `snapshot` executes them in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Commands that read or write one key, such as GET, SET and the KV commands for siblings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -6,8 +6,6 @@ otherwise gets the previous count. After a slow scan, the counter pauses, so tha
 keep a large cluster busy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

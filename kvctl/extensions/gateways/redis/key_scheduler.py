@@ -22,8 +22,6 @@ remaining time, and is rejected if too little is left. The keys of a large comma
 (see `pacer`).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator
 from typing import Any, Final

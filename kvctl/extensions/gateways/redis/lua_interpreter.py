@@ -4,8 +4,6 @@ This is not a security boundary. The limits and the restricted globals catch mis
 Lua has known memory-safety bugs, so the author of a script can run code as this process's user.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import random

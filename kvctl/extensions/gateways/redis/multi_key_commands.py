@@ -4,8 +4,6 @@ None of them is atomic across keys. Each validates all of its arguments before i
 key, and then runs at the pace that `pacer` sets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

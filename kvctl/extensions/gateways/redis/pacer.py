@@ -8,8 +8,6 @@ progress, and a command that does not fit starts its keys as earlier ones comple
 A paced command starts no more keys after one has failed, so it fails promptly during an outage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

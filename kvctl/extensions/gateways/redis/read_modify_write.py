@@ -8,8 +8,6 @@ Only a failed condition is retried. After any other error, above all an unknown 
 attempt could apply the command twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

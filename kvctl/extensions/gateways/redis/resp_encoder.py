@@ -7,8 +7,6 @@ These are a status, an error, an integer, a bulk string, an array and null:
 A client that sent `HELLO 3` receives `_\r\n` for null, and native maps and sets instead of arrays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -17,8 +17,6 @@ parse inline commands. The redis-py parser is tied to its own sockets.
 Source: redis.io, Redis serialization protocol specification.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -8,8 +8,6 @@ end. A call always stops at a range boundary, so the gateway keeps no state and 
 any connection. A key that exists throughout the scan is returned exactly once.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable, Sequence

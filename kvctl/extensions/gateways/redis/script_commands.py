@@ -4,8 +4,6 @@ The gateway compiles a new script only to check it, so that the cache never hold
 Running it is left to `script_worker`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final

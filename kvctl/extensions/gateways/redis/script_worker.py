@@ -7,8 +7,6 @@ block and changes no data. The next block starts a new worker.
 Messages are MessagePack, preceded by their length. The gateway never blocks on the socket.
 """
 
-from __future__ import annotations
-
 import selectors
 import signal
 import socket

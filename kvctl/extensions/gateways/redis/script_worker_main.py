@@ -1,7 +1,5 @@
 """The worker process, which serves `script_worker` on standard input until the gateway exits."""
 
-from __future__ import annotations
-
 import resource
 import signal
 import socket

@@ -12,8 +12,6 @@ too many commands in flight or is not reading its replies. Other connections are
 During a client fault, each connection reads and writes through a `FaultySocket`.
 """
 
-from __future__ import annotations
-
 import math
 import selectors
 import socket
@@ -285,7 +283,7 @@ class GatewayServer:
     def _accept(self) -> None:
         try:
             sock, (host, port) = self._listener.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return  # The client disconnected before it was accepted.
         sock.setblocking(False)
         try:

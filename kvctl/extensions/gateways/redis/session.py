@@ -4,8 +4,6 @@ Replies must be sent in command order, but they can complete in any order. Each 
 reserves a slot when it is read, and replies are sent up to the first slot that is still empty.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from itertools import repeat

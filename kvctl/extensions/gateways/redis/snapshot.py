@@ -4,8 +4,6 @@ Nothing here reaches the cluster, so a block can be run again or abandoned at an
 Redis, time stands still during a block, and a command's error does not undo earlier commands.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple

@@ -13,8 +13,6 @@ just the header of an array and releases the commands, so they run as if they ha
 and their replies complete the array.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

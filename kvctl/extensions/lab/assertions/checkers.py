@@ -4,8 +4,6 @@ The lab knows which write created each version. Every write therefore gets a uni
 values repeat, and the set of writes that it superseded is known exactly.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl.extensions.check.checkers.reads import (

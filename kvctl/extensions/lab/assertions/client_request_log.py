@@ -1,7 +1,5 @@
 """The client history of a run: requests, replies, and the write that created each version."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The value of a metric, and the test for whether the replicas of a key have converged."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ running, no link is cut, no data is in flight, and all primary replicas of the k
 then, every assertion about such a metric fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -9,8 +9,6 @@ Example assertions:
     siblings(cart) > 1 and clients(cart) = 1
 """
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Metrics for what clients were told, and for the value of a key after the cluster converges."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kvctl.extensions.lab.assertions.convergence import MetricValue, converged_metric

@@ -9,8 +9,6 @@ those checkers, every reported violation is certain:
   may have followed that add. It must not have a dot that an acknowledged remove superseded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The puzzle or script that the page has open, and the work that the browser saves for it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """A Textual driver for a terminal that is reached through function calls, without threads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -3,8 +3,6 @@
 The browser bundle installs this module as `mmh3`. It has the functions that kvctl uses.
 """
 
-from __future__ import annotations
-
 import struct
 
 _MASK_32, _MASK_64 = 2**32 - 1, 2**64 - 1

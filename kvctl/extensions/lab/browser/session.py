@@ -7,8 +7,6 @@ A file that the lab writes to its working directory, as `:save` and the screensh
 a download.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Time is simulated, so a demo never waits for a timer. On a terminal, the narrati
 lab, where the user can inspect messages, undo steps and try alternatives.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Scenario narration in the lab UI, where the user can take extra steps between pages."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import redirect_stderr, redirect_stdout
 

@@ -4,8 +4,6 @@ Every request uses a new lab client. A causal context is therefore always the la
 earlier client, and can be translated to `--after CLIENT`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Unpack

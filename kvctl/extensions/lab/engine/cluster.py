@@ -1,7 +1,5 @@
 """`LabEngine`, which performs the operations of commands as lab steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The `Membership` of a simulated cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

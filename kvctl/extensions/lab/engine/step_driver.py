@@ -1,7 +1,5 @@
 """Execution of lab steps on behalf of commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from kvctl.engine.node_selectors import select_nodes

@@ -3,8 +3,6 @@
 The first line of a script is its summary, and the lab shows the other comments as narration.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 FOLDER = Path(__file__).parent

@@ -1,7 +1,5 @@
 """The search for solutions in a directory that has a file or a folder for each student."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 from pathlib import Path

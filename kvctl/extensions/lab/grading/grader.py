@@ -1,7 +1,5 @@
 """The verdict on one solution, and the limits that are the same on every machine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import NamedTuple, NoReturn

@@ -4,8 +4,6 @@ File names and reasons contain text from a submission. Every format except JSON 
 unprintable characters, even in a pipe, so that a submission cannot forge a row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import astuple

@@ -9,8 +9,6 @@ its CPU time, its memory (macOS does not enforce `RLIMIT_AS`) and that its paren
 the worker blocks, or never returns to the interpreter, SIGALRM ends it.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import resource

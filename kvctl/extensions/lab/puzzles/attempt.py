@@ -1,7 +1,5 @@
 """A user's attempt to solve a puzzle."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

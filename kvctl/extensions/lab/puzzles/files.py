@@ -1,7 +1,5 @@
 """Reading of puzzle and solution files, which other people write."""
 
-from __future__ import annotations
-
 import os
 import stat
 

@@ -4,8 +4,6 @@ A header line without a label is part of the task, so a mistyped label would sil
 reveal a hint. The checks must still accept prose such as "Cause a stale read."
 """
 
-from __future__ import annotations
-
 import re
 from difflib import get_close_matches
 from typing import NamedTuple

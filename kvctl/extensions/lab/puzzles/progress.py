@@ -3,8 +3,6 @@
 Deleting the file resets all progress.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

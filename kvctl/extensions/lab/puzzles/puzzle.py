@@ -18,8 +18,6 @@ are any, are the reference solution. `kvctl help assignments-reference` document
     expect old(cart) > 0
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections import defaultdict

@@ -4,8 +4,6 @@ A rule names a step, such as `crash` or `set add`, or an option, such as `-w`. R
 with the parsed step, so quotes, aliases and extra dashes do not get around them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from difflib import get_close_matches

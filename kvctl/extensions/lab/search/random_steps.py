@@ -1,7 +1,5 @@
 """Generation of random client requests, network faults and host failures for a search."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -5,8 +5,6 @@ requires convergence, every run ends by healing the cluster. The same seed produ
 on every platform.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Steps refer to messages by selector, so a step keeps its meaning when earlier st
 Steps that become impossible are dropped.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from itertools import groupby

@@ -3,8 +3,6 @@
 A query does not run a turn on the node, so observing a run never changes its outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import msgspec

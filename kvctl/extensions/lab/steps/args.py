@@ -7,8 +7,6 @@ A usage string looks like this:
 It is both the help text and the parser's specification. Bracketed items are optional.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -6,8 +6,6 @@ Two example lines, each followed by its `EntryKind`:
     n2 sent n1 an acknowledgment for cart     SENT
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from itertools import groupby

@@ -9,8 +9,6 @@ For example:
 `STEPS` lists every step. A step's usage string serves as both help text and parser specification.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import cache

@@ -3,8 +3,6 @@
 A handler raises `StoreError` if its step is not possible in the current state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -10,8 +10,6 @@ Each term narrows the selection, and a trailing number is an index into the matc
 therefore stays valid when unrelated earlier steps are added or removed.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -15,8 +15,6 @@ An arrow is drawn at the point where its message was delivered, and ends in a cr
 was lost. Source: mermaid.js.org/syntax/sequenceDiagram.html.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from textwrap import wrap

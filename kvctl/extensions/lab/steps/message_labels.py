@@ -4,8 +4,6 @@ A response carries only the ID of its request, so `MessageLabeler` remembers req
 label each response with its key and, for a linearizable key, its ballot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 

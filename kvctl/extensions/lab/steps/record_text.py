@@ -9,8 +9,6 @@ A proposal's revision is shown only if it differs from the ballot, which means t
 proposed the same write again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kvctl.analysis.keys.stored_records import format_subtotals, join_elements

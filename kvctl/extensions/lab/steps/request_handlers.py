@@ -1,7 +1,5 @@
 """Handlers for the steps that send a client request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import asdict, replace

@@ -13,8 +13,6 @@ three nodes. The dashboard runs a script up to the line `here`, and leaves the r
 the user.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect
 from collections.abc import Iterator, Sequence

@@ -11,8 +11,6 @@ A run is fully determined by its settings and steps, on every platform. Undo rel
 replays all the steps except the last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

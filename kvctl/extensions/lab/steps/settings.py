@@ -8,8 +8,6 @@ data centers with one letter per node, as in `aaabbb`, and `zones` assigns zones
 All other settings have the same names as in a configuration file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 

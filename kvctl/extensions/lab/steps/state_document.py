@@ -1,7 +1,5 @@
 """The JSON document for a run: each node's data and liveness view, and the in-flight messages."""
 
-from __future__ import annotations
-
 from kvctl.extensions.lab.steps.record_text import format_bytes, format_version
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.steps.stepped_cluster import SteppedCluster

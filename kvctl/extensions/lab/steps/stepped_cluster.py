@@ -4,8 +4,6 @@ The clock is stopped between steps. Each step advances it by two milliseconds, d
 their immediate work and automatically delivered messages arrive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import copy

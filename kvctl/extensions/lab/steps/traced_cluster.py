@@ -5,8 +5,6 @@ unless their group, such as gossip, is delivered automatically. The journal is d
 real nodes commit, send, emit and reply.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

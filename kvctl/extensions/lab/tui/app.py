@@ -1,7 +1,5 @@
 """The lab application: the dashboard, extended with the lab page and its key bindings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from tempfile import gettempdir

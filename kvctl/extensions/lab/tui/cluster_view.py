@@ -4,8 +4,6 @@ Simulated nodes report the same status as real ones. Querying them does not run 
 displaying a run never changes its outcome.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterator

@@ -12,8 +12,6 @@ come last, as dashed arrows. A lane is blank while its node is down, and has the
 during a partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

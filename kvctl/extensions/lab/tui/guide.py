@@ -1,7 +1,5 @@
 """The pane above the pages that shows a puzzle's task or an example's narration."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

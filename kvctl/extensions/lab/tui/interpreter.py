@@ -1,7 +1,5 @@
 """Execution of the steps and commands typed at the lab's prompt."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ A wide screen shows the diagram beside the copies and the history. On a narrow o
 the history take turns in the same place.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from textual.app import ComposeResult

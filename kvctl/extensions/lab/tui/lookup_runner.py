@@ -1,7 +1,5 @@
 """Execution of page lookups against a run."""
 
-from __future__ import annotations
-
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page

@@ -1,7 +1,5 @@
 """Page-specific dashboard data, read from a lab run."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 from datetime import UTC, datetime

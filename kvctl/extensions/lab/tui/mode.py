@@ -1,7 +1,5 @@
 """Lab modes, which add rules and commands to a run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Protocol
 

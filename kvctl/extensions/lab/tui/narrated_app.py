@@ -1,7 +1,5 @@
 """The lab's mode for a script with comments, which are shown as its steps run."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from kvctl.dashboard.painter import PAINTS_PER_S

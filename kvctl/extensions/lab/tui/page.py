@@ -4,8 +4,6 @@ A large screen shows the sequence diagram beside the other panels. On a small on
 the step history take turns in the same place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.text import Text

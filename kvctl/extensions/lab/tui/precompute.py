@@ -5,8 +5,6 @@ garbage collector would pause noticeably at unpredictable times to traverse them
 with `gc.freeze` and collected only after a longer idle period.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

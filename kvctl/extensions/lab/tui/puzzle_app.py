@@ -1,7 +1,5 @@
 """The lab's puzzle mode, with a pane that shows the task and the goal's status."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from kvctl.dashboard.dialogs.common import ConfirmDialog

@@ -4,8 +4,6 @@ A key that kills a node or partitions the network produces an `Action` with kvct
 which the lab executes as a step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl.dashboard.actions.action import Action, OnProgress

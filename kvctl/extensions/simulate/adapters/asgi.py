@@ -5,8 +5,6 @@ worker threads, and its own event loop for a test client that something else has
 application's lifespan stays in the thread that opened the client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import sys

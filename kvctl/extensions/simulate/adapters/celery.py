@@ -3,8 +3,6 @@
 Each function gets its own values of those variables, and its own copy of each of kombu's pools.
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import sys

@@ -1,7 +1,5 @@
 """The real client, with each of its requests as a step of the run and a row of the timeline."""
 
-from __future__ import annotations
-
 from asyncio import CancelledError
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

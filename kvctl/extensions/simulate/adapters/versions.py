@@ -4,8 +4,6 @@ An untested version is accepted. The simulator reports an error only if a privat
 is missing there, or has another signature.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache

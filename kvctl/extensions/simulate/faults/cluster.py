@@ -13,8 +13,6 @@ suspended machine resumes, and run the overdue timers once. Expiry needs no time
 compares it with the clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import permutations
 

@@ -11,8 +11,6 @@ it and a write by another function then changed nothing, as with a lock that a s
 A field of a hash can have its own TTL, so it counts as a key here.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

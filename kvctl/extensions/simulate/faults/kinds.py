@@ -4,8 +4,6 @@ A *step* is a request or a sleep of one function. Faults are tied to steps rathe
 they strike where the application can notice them, and do not depend on the length of a pause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple

@@ -7,8 +7,6 @@ delay, over a faster network. If they still cannot take those steps in time, the
 starts anyway, and only a pause can delay it further.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kvctl.extensions.simulated_cluster.clock import SimulatedClock

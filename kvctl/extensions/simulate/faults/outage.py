@@ -5,8 +5,6 @@ be behind a proxy. If it were refused, redis-py would retry the connection insid
 command, and no brief outage could outlast those nested loops.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable
 from functools import partial

@@ -5,8 +5,6 @@ The others place their first fault at a uniformly chosen step, which reaches the
 a loop. Most runs start shortly before midnight, when the minute, the hour and the date all change.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

@@ -8,8 +8,6 @@ command, a transaction or a script that changed data. The replica catches up whe
 running, and at each WAIT, so only later writes can be lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """The seed, start times and faults of a run, and the text that replays them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime

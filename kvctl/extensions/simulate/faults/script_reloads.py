@@ -5,8 +5,6 @@ those two requests would thus fail every user of `register_script`, although tha
 once in a server's lifetime. The script survives instead, as if it had been loaded just afterward.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable
 from contextvars import ContextVar
 

@@ -4,8 +4,6 @@ A step's number counts every earlier step, so it changes when a fault adds retri
 request* does not: all attempts to make one request share it, in every run of the test.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What a simulated Redis connection needs from its server, which is fakeredis or the gateway."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 

@@ -5,8 +5,6 @@ groups. Each key that a writing command touches is therefore pickled before and 
 times are absolute, so a key that is restored keeps its deadline.
 """
 
-from __future__ import annotations
-
 import pickle
 from functools import partial
 from typing import Any

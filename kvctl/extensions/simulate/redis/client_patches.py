@@ -5,8 +5,6 @@ client therefore shares no connection between functions, runs or event loops, an
 left untouched.
 """
 
-from __future__ import annotations
-
 import _thread
 import asyncio
 import copy

@@ -4,8 +4,6 @@ Each request, which is one command or a pipeline, is a step of the calling funct
 takes no time and is not a step, so the state of a connection pool cannot affect a run.
 """
 
-from __future__ import annotations
-
 import io
 import random
 import re

@@ -4,8 +4,6 @@ The `network` option applies to such a thread once a run has handed it work (see
 other I/O, and the commands of every other thread, are left alone.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Iterator

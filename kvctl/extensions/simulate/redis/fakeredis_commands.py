@@ -5,8 +5,6 @@ approximation of the Lua API. Most commands on strings therefore run in the gate
 scripts in its interpreter, so the two simulated servers give the same replies.
 """
 
-from __future__ import annotations
-
 import fnmatch
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The commands that Redis refuses while it loads its data, or after it has become a replica."""
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Callable
 from typing import Any, cast

@@ -4,8 +4,6 @@ Commands run in the clock's thread, and take no time. A blocking command is park
 whenever a key changes. The server reports what it lacks instead of replying with an error.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable

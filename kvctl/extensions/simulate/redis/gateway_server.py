@@ -5,8 +5,6 @@ block is atomic on any number of keys. Unless nodes can fail, the cluster's late
 so that a command does not wait behind others for longer than it would in Redis.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The hash fields that a fakeredis command uses, because each can have a TTL of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

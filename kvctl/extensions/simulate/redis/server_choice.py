@@ -1,7 +1,5 @@
 """The choice between the two simulated Redis servers, and the packages that they need."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Set
 from contextlib import AbstractContextManager, ExitStack, contextmanager

@@ -4,8 +4,6 @@ The writes are only observed. Repeating them on the simulated server would break
 it to be empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import wraps

@@ -3,8 +3,6 @@
 The calling thread only runs the clock, so it can report a task that never gives control back.
 """
 
-from __future__ import annotations
-
 import linecache
 import math
 import random

@@ -1,7 +1,5 @@
 """The threads of one function, which pause, crash and exit together, like those of a process."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any

@@ -4,8 +4,6 @@ The test, each function of `sim.run` and each of their threads are *actors*. The
 the run.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The steps of a function, and the injection of the faults that are scheduled for them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager

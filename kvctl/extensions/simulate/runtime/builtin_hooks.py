@@ -8,8 +8,6 @@ CPython calls a built-in function as `m_ml->ml_meth(m_self, arguments)`. A hook 
 function's `m_self`, and sets `ml_meth` to the C API function that calls its first argument.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ Both apply to the whole process, so each call checks whether its caller is part 
 threads keep real time.
 """
 
-from __future__ import annotations
-
 import _datetime  # type: ignore[import-not-found]
 import datetime
 import posix

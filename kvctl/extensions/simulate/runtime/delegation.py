@@ -9,8 +9,6 @@ A thread that polls a list or reads a pipe is not noticed. Nor is a call of a `S
 `put` method that was stored before the search, because it runs no Python code.
 """
 
-from __future__ import annotations
-
 import _queue
 import _thread
 import asyncio

@@ -4,8 +4,6 @@ A real lock that is held across a request would block the only running thread. P
 intercept such a wait, so this module finds the usual places in which programs keep their locks.
 """
 
-from __future__ import annotations
-
 import _thread
 import functools
 import logging

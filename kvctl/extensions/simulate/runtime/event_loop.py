@@ -5,8 +5,6 @@ all of its asyncio tasks. Where a real event loop would block in its selector, t
 control back to the simulator.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import selectors

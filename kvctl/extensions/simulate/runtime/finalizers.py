@@ -5,8 +5,6 @@ returned. An object can still outlive its run, in a global or in the traceback o
 client that a run has used therefore refuses, from then on, to connect on behalf of a finalizer.
 """
 
-from __future__ import annotations
-
 import gc
 import inspect
 import itertools

@@ -4,8 +4,6 @@ Each one wraps a real lock, so it also works in other threads, and after the run
 as it must if a module is first imported during a run.
 """
 
-from __future__ import annotations
-
 import _thread
 import math
 import queue

@@ -4,8 +4,6 @@ The guard wraps the methods of Python's socket classes, so it also sees connecti
 before the test. It cannot see a C library that makes its own system calls.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

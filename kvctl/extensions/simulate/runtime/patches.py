@@ -4,8 +4,6 @@ The replacements are installed for the duration of a search. Each one calls the 
 caller is part of a run, so other threads are unaffected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

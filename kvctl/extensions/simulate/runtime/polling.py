@@ -1,7 +1,5 @@
 """`select.poll` for simulated sockets, which waits in simulated time."""
 
-from __future__ import annotations
-
 import math
 import select
 from typing import Any, Protocol

@@ -5,8 +5,6 @@ IDs concludes that it has been forked. The first function keeps the real ID. The
 above any that a system assigns.
 """
 
-from __future__ import annotations
-
 import _thread
 import posix
 import sys

@@ -4,8 +4,6 @@ No signal reaches the test's real process. One that is sent to a function's proc
 main thread, and crashes the function if there is no handler.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -4,8 +4,6 @@ As in a process, a function ends once its other threads have, except for daemon 
 then killed. Each function uses its own copy of a pool, so no work reaches a thread from outside.
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import math

@@ -1,7 +1,5 @@
 """The `simulate` decorator, which checks its options and patches the process for a search."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar

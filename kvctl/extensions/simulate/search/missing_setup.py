@@ -1,7 +1,5 @@
 """The error for a run that uses keys that the test's setup wrote only to the real server."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kvctl.errors import SimulationError

@@ -7,8 +7,6 @@ but it also makes some request for a key disappear from all later runs.
 A difference in time-ordered IDs alone is accepted (see `time_ordered_ids`).
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import replace

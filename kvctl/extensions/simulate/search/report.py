@@ -1,7 +1,5 @@
 """The exception that reports a failed run, and the timeline and hints that are attached to it."""
 
-from __future__ import annotations
-
 import dis
 import re
 

@@ -1,7 +1,5 @@
 """The search, which repeats a test under many schedules until a run fails."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext

@@ -5,8 +5,6 @@ numbers. The remaining faults are therefore tried at their old step numbers, and
 logical requests (see `step_log`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from kvctl.extensions.check.shrink import minimize

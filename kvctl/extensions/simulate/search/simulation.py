@@ -1,7 +1,5 @@
 """The `sim` object that a simulated test receives, and the outcomes of its functions."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math

@@ -4,8 +4,6 @@ Random faults can miss a window of one request in a long function. SQLite's cras
 in the same way, by failing each step in turn.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

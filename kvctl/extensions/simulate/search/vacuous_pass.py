@@ -1,7 +1,5 @@
 """Detection of a search that passes without having tested anything."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 

@@ -1,7 +1,5 @@
 """The record of a run's requests and faults, and its rendering as a short report."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

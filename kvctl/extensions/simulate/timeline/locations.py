@@ -1,7 +1,5 @@
 """The line of the application to which a request, a wait or an error is attributed."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Short descriptions of values and results, which are the same on replay."""
 
-from __future__ import annotations
-
 import reprlib
 
 from kvctl.client.request import Page

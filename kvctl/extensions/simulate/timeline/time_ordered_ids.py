@@ -4,8 +4,6 @@ A generator of such IDs remembers its latest timestamp, so that they keep increa
 goes back, as it does between runs. That state is private to a library, and a test cannot reset it.
 """
 
-from __future__ import annotations
-
 import re
 
 _UUID = r"(?<![0-9a-f])[0-9a-f]{8}-?[0-9a-f]{4}-?[167][0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}"

@@ -44,8 +44,6 @@ reconnects in the background. If no attempt could be sent for that reason, the r
 coordinator has reconnected, or until the driver has failed to reconnect to each of them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future

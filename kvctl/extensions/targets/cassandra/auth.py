@@ -17,8 +17,6 @@ for client authentication. As with `cqlsh`, host names in certificates are not v
 The nodes of a local cluster have no TLS, and their credentials never come from these files.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import stat
@@ -160,7 +158,7 @@ def _read_config(path: Path) -> ConfigParser:
     config = ConfigParser(interpolation=None)
     try:
         config.read(path, encoding="utf-8")
-    except (ConfigParserError, UnicodeDecodeError):
+    except ConfigParserError, UnicodeDecodeError:
         # Drop the cause, because it quotes the offending line, which may contain a password.
         raise InvalidRequestError(f"{path} is malformed") from None
     return config

@@ -1,7 +1,5 @@
 """The reason that a connection cannot be opened: the login, TLS, or a node that is down."""
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl

@@ -7,8 +7,6 @@ Requests for records follow the retry rules in `attempts`. The retry policy here
 statements, such as schema changes.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Driver endpoints that bypass the fault proxy of a local cluster, for management traffic."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from cassandra.connection import DefaultEndPoint, DefaultEndPointFactory

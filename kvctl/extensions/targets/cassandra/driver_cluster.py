@@ -3,8 +3,6 @@
 The driver has no public hooks for either, so this module relies on a few of its private names.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

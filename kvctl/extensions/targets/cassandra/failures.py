@@ -4,8 +4,6 @@
 (https://github.com/apache/cassandra/blob/trunk/doc/native_protocol_v5.spec, section 8).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from cassandra import (

@@ -1,7 +1,5 @@
 """The CQL consistency levels for `--level`. This module does not load the driver."""
 
-from __future__ import annotations
-
 from kvctl_node.errors import InvalidRequestError
 
 CONSISTENCY_LEVELS = {"local": "LOCAL_QUORUM", "quorum": "QUORUM", "each": "EACH_QUORUM"}

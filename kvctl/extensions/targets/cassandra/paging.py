@@ -5,8 +5,6 @@ size of the next rows is unknown, but rows arrive in hash order, so each page is
 the table. A page is therefore at most twice as long as the sample that its size is estimated from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import partial

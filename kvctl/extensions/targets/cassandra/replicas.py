@@ -7,8 +7,6 @@ repairs them, and records a mismatch in the query trace. That works with any sni
 the first read of the key.
 """
 
-from __future__ import annotations
-
 from cassandra import ConsistencyLevel
 from cassandra.cluster import Session
 from cassandra.policies import FallthroughRetryPolicy

@@ -1,7 +1,5 @@
 """The choice of the client's data center, and of the coordinators for a request."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -5,8 +5,6 @@ there are fewer nodes. An existing keyspace or table is used unchanged, so it ma
 replication factor or additional columns.
 """
 
-from __future__ import annotations
-
 from cassandra.metadata import Metadata, TableMetadata, protect_name, protect_value
 
 from kvctl_node.config.data_centers import default_dc_replicas

@@ -1,7 +1,5 @@
 """The statements that write a record, for both `--target` and the Cassandra engine's client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

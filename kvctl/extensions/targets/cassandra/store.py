@@ -8,8 +8,6 @@ server, and takes its timestamps from that host's clock.
 Rows are ordered by the hash of the key, so listing a prefix requires a full table scan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
 from typing import Any, NamedTuple

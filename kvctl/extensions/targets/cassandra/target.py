@@ -6,8 +6,6 @@ centers LOCAL_QUORUM and EACH_QUORUM
 writes use QUORUM, so that their replica sets overlap.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from functools import cached_property

@@ -4,8 +4,6 @@ Cassandra adds a TTL to the current time rounded down to a second. Expiry times 
 second, so that a value never expires early and never gets a TTL of 0, which means no expiry.
 """
 
-from __future__ import annotations
-
 import time
 
 from kvctl_node.errors import InvalidRequestError

@@ -5,8 +5,6 @@ does. If its turn would come too late, it is rejected as `Failed.busy` while the
 listening. A client that has more time then sends it again, and it regains its place.
 """
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 from typing import Final, Protocol
 

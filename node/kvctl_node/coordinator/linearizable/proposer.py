@@ -1,7 +1,5 @@
 """The coordinator of one request for a linearizable key, which acts as the Paxos proposer."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from enum import Enum

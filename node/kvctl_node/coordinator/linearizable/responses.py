@@ -1,7 +1,5 @@
 """The response for each possible outcome of a request for a linearizable key."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

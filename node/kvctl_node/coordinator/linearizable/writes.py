@@ -1,7 +1,5 @@
 """The meaning of a put on a linearizable key: its value, its expiry and its condition."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.causality.backup_restore import restore_object

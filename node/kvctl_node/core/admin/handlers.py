@@ -1,7 +1,5 @@
 """Handlers for client requests that inspect or reconfigure a running node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -4,8 +4,6 @@ A running node answers through `RecordHandlers`. For a node that is down, kvctl 
 functions on the node's disk.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.errors import CorruptRecordError

@@ -6,8 +6,6 @@ This module fills in the fields that the core knows. Other components and the ru
 node's row of the cluster's liveness matrix, which is shown to users and read by `kvctl wait`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kvctl_node.membership.failure_detector import Liveness

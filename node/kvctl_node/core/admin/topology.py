@@ -4,8 +4,6 @@ The node that receives the command computes the plan. A plan's version identifie
 the plan is based on, so any node can apply the plan while that topology is active.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 import msgspec

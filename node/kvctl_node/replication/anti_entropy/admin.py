@@ -6,8 +6,6 @@ differ, down to the keys in a leaf. These requests are read-only, and their resp
 size.
 """
 
-from __future__ import annotations
-
 from kvctl_node.causality.causal_context import fold_dot, fold_version
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.errors import CorruptRecordError, InvalidRequestError

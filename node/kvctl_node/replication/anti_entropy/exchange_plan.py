@@ -9,8 +9,6 @@ therefore followed by a pause as long as the response took, which applies backpr
 to the peer's load.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 import msgspec

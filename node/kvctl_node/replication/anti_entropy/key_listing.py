@@ -4,8 +4,6 @@ Keys are assigned to leaves by hash, but storage is sorted by key. A listing the
 partition in order, a bounded number of keys at a time, and keeps the keys in the requested leaves.
 """
 
-from __future__ import annotations
-
 from kvctl_node.ports import Position, Record, StorageEngine
 from kvctl_node.ring.partitioner import leaf_of
 

@@ -7,8 +7,6 @@ Both nodes derive the same tree shape from the ring, so a query only names the p
 children's hashes follow in order. Two replicas that are in sync need to compare only the root hash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 

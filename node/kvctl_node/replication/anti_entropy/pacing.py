@@ -7,8 +7,6 @@ which a background exchange is postponed counts toward its window, because hints
 doing the same recovery meanwhile.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from kvctl_node.replication.anti_entropy.progress import ExchangeProgress, StreamingMeter

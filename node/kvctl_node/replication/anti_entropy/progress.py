@@ -8,8 +8,6 @@ because small partitions finish first.
 The estimates need nothing from the peer, and never affect what is repaired.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, deque
 from collections.abc import Collection, Iterable, Sequence

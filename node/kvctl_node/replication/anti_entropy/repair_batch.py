@@ -1,7 +1,5 @@
 """Size-limited batches of records for repair messages."""
 
-from __future__ import annotations
-
 from kvctl_node.ports import Record
 from kvctl_node.protocol.repair_messages import RepairRecord
 

@@ -4,8 +4,6 @@ The responder is stateless because every request is self-contained. Resending a 
 safe, since a repair is a merge and merging is idempotent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

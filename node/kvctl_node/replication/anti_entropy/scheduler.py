@@ -20,8 +20,6 @@ what they miss: lost disks, dropped hints, and keys that are never read. Source:
 "Dynamo", SOSP 2007, section 4.7.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Any

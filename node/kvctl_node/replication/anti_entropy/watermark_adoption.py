@@ -5,8 +5,6 @@ needs the watermarks and losses to be a witness in a stale-disk check, and the c
 its records if it is wrongly taken for stale (see `replica.gc_marks`).
 """
 
-from __future__ import annotations
-
 from kvctl_node.protocol.repair_messages import MerkleReply
 from kvctl_node.replication.replica.local_replica import Replica
 

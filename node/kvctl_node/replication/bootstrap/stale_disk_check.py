@@ -35,8 +35,6 @@ fails. If the record is still unreadable, the check skips it, and a witness repo
 obsolete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from itertools import compress
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """This node's streaming and decommission progress, as reported to the driver of a change."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker

@@ -9,8 +9,6 @@ A record is dropped only if it passes all three steps:
 `replica.gc_marks` explains the marks that the rules compare.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

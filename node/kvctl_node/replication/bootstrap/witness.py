@@ -8,8 +8,6 @@ as obsolete. It does not report the key's partition as current either, so that t
 asks the other replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

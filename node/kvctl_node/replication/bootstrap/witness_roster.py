@@ -16,8 +16,6 @@ replica does not respond, the check waits until it does or is declared lost, sin
 no quorum without it anyway.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kvctl_node.protocol.repair_messages import WitnessReply

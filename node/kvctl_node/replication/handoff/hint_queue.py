@@ -3,8 +3,6 @@
 A target is either a node or all replicas of a key in another data center, written as `@b`.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Selection of hint targets: a node, or all replicas of a key in an unreachable data center."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kvctl_node.replication.handoff.hint_queue import DC_PREFIX

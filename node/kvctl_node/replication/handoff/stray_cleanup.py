@@ -15,8 +15,6 @@ partitions are scanned at startup and after every ownership change. At other tim
 whose hints were delivered are checked.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Any, Final

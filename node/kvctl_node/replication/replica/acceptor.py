@@ -8,8 +8,6 @@ ring epoch. Forgetting one only costs a read two more rounds.
 Responses are sent after the turn's commit, so a promise or a vote is durable before it counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final

@@ -6,8 +6,6 @@ a new write while its clock is behind that bound, it durably marks all timestamp
 untrusted. The stale-disk check never drops a record with such a timestamp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kvctl_node.causality.dvvset import StoredObject

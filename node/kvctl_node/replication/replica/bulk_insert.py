@@ -9,8 +9,6 @@ is applied to the entire batch before the next, so most of the work runs in C:
 The result is the same as calling `Replica.mint` or `Replica.apply` for each key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot

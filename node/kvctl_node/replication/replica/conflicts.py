@@ -13,8 +13,6 @@ expired. Counts exclude those keys. After a restart, the first counts read the l
 find out when their conflicts end.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable

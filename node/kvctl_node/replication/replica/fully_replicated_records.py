@@ -10,8 +10,6 @@ An older copy can also survive in a hint, so no record is stable while any membe
 unreachable. Members gossip whether they hold hints (`kvctl_node.membership`).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Collection
 from typing import Final

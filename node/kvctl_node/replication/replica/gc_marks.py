@@ -22,8 +22,6 @@ In all other cases, the stale-disk check assumes that later writes have later ti
 `backdating` detects when they do not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

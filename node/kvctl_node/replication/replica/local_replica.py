@@ -4,8 +4,6 @@ Every operation runs within one turn of the event loop. It becomes durable with 
 before any acknowledgment or response that depends on it leaves the node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

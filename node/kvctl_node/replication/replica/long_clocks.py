@@ -5,8 +5,6 @@ entries, and the next write prunes them. Both tables are bounded and kept in mem
 missing from them is queued again by its next write.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final
 

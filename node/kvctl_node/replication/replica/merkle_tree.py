@@ -22,8 +22,6 @@ Sources: Merkle, "A Digital Signature Based on a Conventional Encryption Functio
 DeCandia et al., "Dynamo", SOSP 2007, section 4.7, for their use in anti-entropy.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from functools import reduce

@@ -8,8 +8,6 @@ record is kept longer (`pin_idempotency_record`). Such a record can be evicted f
 only after their logs match the coordinator's again (`merge_idempotency_log`).
 """
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from kvctl_node.causality.causal_context import CausalContext, Dot

@@ -3,8 +3,6 @@
 Acknowledgments are sent after the turn's commit, so an acknowledged write is always durable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import filterfalse
 from typing import Any, Final

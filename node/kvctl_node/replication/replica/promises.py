@@ -13,8 +13,6 @@ a record, it raises the floor. A key's revisions therefore keep growing after it
 reaped.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from kvctl_node.ports import StorageEngine

@@ -14,8 +14,6 @@ a stale disk that knows of the loss. That disk has been merged with the other re
 checked as usual.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import msgspec

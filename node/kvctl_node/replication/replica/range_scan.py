@@ -1,7 +1,5 @@
 """The replica side of a scan: one page of local records in (partition, key) order."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from itertools import groupby
 

@@ -1,7 +1,5 @@
 """Paged iteration over all local records, skipping corrupt data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

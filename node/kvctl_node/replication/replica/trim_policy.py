@@ -24,8 +24,6 @@ fallback's read defers trims until gossip has caught up: it starts none, and rep
 any put that could start one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import IntEnum
 from typing import Final

@@ -20,8 +20,6 @@ heavily corrupted SSTable is discarded entirely, and a node with more than `UNVE
 such keys rebuilds all its data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

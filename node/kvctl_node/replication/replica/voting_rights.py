@@ -13,8 +13,6 @@ This rule does not depend on R and W, and it does not affect other keys: a range
 reads as soon as it is rebuilt (`bootstrap.streaming_tracker`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from kvctl_node.membership.identity import VOTES_SUSPENDED

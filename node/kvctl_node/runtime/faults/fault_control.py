@@ -16,8 +16,6 @@ Faults expire by the operating system's clock, so a clock fault never changes wh
 A corrupt file is renamed with a warning, and the node continues without faults.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence

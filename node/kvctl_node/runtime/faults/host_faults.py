@@ -5,8 +5,6 @@ passes both on to the operating system unless a fault is active. While one is, t
 reports each of its steps. A fault changes when files are written, but never their content.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

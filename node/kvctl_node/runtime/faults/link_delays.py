@@ -6,8 +6,6 @@ and the caller counts it. Frames with the same due time leave in arrival order, 
 without jitter does not reorder messages.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Iterator

@@ -14,8 +14,6 @@ Invariants:
   reaches the receiver. The sum over all nodes is therefore the number of messages affected.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum, auto

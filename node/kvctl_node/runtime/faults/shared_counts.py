@@ -5,8 +5,6 @@ and wins if that byte is among the first N. Appends are atomic and need no lock,
 killed process never blocks the others, and a restart does not start the count again.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Iterable

@@ -15,8 +15,6 @@ The file provides history, and the PUB socket (topic = event kind) provides a li
 affect the store: a full disk or a slow subscriber only loses events.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

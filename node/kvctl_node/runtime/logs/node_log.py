@@ -6,8 +6,6 @@ that sends garbage cannot flood the log. The last message allowed in an interval
 ones are being suppressed. Unprintable characters are escaped, so a key cannot forge a log line.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import Counter

@@ -5,8 +5,6 @@ directly, such as writes and read repairs, appear only in the event log, so requ
 a log line.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from logging import ERROR, INFO, WARNING

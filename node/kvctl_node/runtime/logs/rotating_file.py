@@ -13,8 +13,6 @@ records. Importing it also slows a node's startup, because it loads the socket, 
 modules.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path

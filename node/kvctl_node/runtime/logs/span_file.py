@@ -4,8 +4,6 @@ Each node writes its own file. Trace and span IDs are consistent across nodes, s
 contain complete traces (`kvctl_node.protocol.trace_messages`).
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from pathlib import Path

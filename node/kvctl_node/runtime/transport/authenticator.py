@@ -20,8 +20,6 @@ directory. It does so at most once a second, so that unauthorized connections ca
 busy.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable

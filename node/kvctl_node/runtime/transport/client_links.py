@@ -11,8 +11,6 @@ IDs, because a gateway applies the faults to the application's connection instea
 A health check is subject to the faults, but counts neither as a hit nor toward `--first`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 

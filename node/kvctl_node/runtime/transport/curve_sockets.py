@@ -4,8 +4,6 @@ libzmq enforces the limits before any data reaches Python. A frame that declares
 `message_bytes_max` closes its connection, and a full queue rejects the next frame.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ Reading a frame takes six pyzmq calls, and every turn reads at least one. Socket
 therefore bound in advance, because looking one up costs as much as a small call.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Callable

@@ -12,8 +12,6 @@ Each attempt chooses the transport again and uses a new ZeroMQ socket. Attempts 
 exponentially, but a peer that connects to this node is tried at once.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

@@ -16,8 +16,6 @@ in the kernel instead of passing it with every call. Forked children would share
 `epoll` is used only in processes that do not fork.
 """
 
-from __future__ import annotations
-
 import select
 import sys
 

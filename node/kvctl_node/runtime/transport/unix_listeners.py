@@ -11,8 +11,6 @@ each client connection. If that thread falls behind by 1,000 events, the monitor
 thread, and `SPARE_FDS` still covers those connections and a full backlog.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import os

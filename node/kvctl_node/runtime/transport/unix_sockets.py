@@ -17,8 +17,6 @@ Invariants:
 * The connecting side still proves that it has a secret key (`CurveKey.password`).
 """
 
-from __future__ import annotations
-
 import _socket  # Importing `socket` would add milliseconds to every command.
 import errno
 import os

@@ -19,8 +19,6 @@ Invariants:
 * Malformed frames are counted by reason, logged with a rate limit, and dropped.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Mapping, Sequence
@@ -113,7 +111,7 @@ class ZmqTransport:
             self.links = PeerLinks(self._context, self._poll, config, name, self._own_key, keys_dir)
             self._authenticator.on_accepted = self.links.retry_now
             self._unix_listeners.watch(self._clients)
-        except (StoreError, zmq.ZMQError):
+        except StoreError, zmq.ZMQError:
             self._unix_listeners.close()
             self._context.destroy(linger=0)
             raise

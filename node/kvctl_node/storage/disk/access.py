@@ -1,7 +1,5 @@
 """Permission checks for a node's files, because a file that cannot be opened is not corrupt."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -44,8 +44,6 @@ files are lost when the process exits, so after each commit, and before anything
 the node checks that the open marker file is still linked.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import time

@@ -5,8 +5,6 @@ Two nodes on one directory would overwrite each other's commit log. The lock is 
 up. The PID in the file tells kvctl whether the holder is in its own PID namespace.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import time

@@ -7,8 +7,6 @@ does not reach stable storage, but F_FULLFSYNC does.
 Every function raises `OSError`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """Reading an SQLite file whose first page, which holds the header and the schema, is corrupt."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Free disk space measurement."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

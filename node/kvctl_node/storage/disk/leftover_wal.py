@@ -13,8 +13,6 @@ The second condition cannot hold in a directory that was copied or touched as a 
 node commits and advances the marker as soon as it starts.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -48,6 +46,6 @@ def _find_leftover_wal(directory: Path, marker: CommitMarker) -> Path | None:
     try:
         with closing(sqlite3.connect(uri, uri=True)) as connection:
             last_commit = connection.execute(_LAST_COMMIT).fetchone()
-    except (sqlite3.Error, UnicodeDecodeError):
+    except sqlite3.Error, UnicodeDecodeError:
         return None  # The file may be incomplete without its WAL. Opening it reports any damage.
     return wal if last_commit == (marker.initial_sequence, b"1") else None

@@ -17,8 +17,6 @@ two salts of the WAL header. Its first field is the page number. It is a commit 
 field, the database size, is not 0.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from contextlib import suppress

@@ -12,8 +12,6 @@ The migration does not repair or spread corruption. An unreadable record, block 
 unreadable in the new SSTable, and does not affect any other data.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
@@ -112,7 +110,7 @@ def is_old_record(record: Record) -> bool:
     """Return whether a record from a store of unknown format is in format 4."""
     try:
         _, [sibling, *_], _ = _decode(record.content)
-    except (msgspec.DecodeError, TypeError, ValueError):
+    except msgspec.DecodeError, TypeError, ValueError:
         return False
     return len(sibling) == _OLD_SIBLING_FIELDS
 

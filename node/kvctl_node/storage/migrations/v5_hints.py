@@ -1,7 +1,5 @@
 """Migration of hints from data formats 4 and 5, in which each hint held a copy of the object."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from zlib import crc32
 

@@ -18,8 +18,6 @@ contains it. The same checks detect a block from the wrong row or another SSTabl
 the SQLite pages that led to it are.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from itertools import accumulate

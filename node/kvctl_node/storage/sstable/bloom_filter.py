@@ -18,8 +18,6 @@ The number of words is a power of two, so a key gets up to twice the configured 
 Invariant: there are no false negatives.
 """
 
-from __future__ import annotations
-
 import sys
 from array import array
 from collections.abc import Iterable

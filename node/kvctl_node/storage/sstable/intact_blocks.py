@@ -5,8 +5,6 @@ readable, the SSTable is therefore read from a temporary copy with a new first p
 checksums decide what is trusted. The file itself is never modified.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 

@@ -12,8 +12,6 @@ row's first key and `next_key`. An SSTable that was written without an index has
 compacted.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 from bisect import bisect_left, bisect_right

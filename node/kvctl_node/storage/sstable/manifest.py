@@ -8,8 +8,6 @@ Invariants, checked on load: every entry and filter matches its checksum, and th
 log segments from 1 onward without gaps or overlaps. A lost entry is therefore detected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from zlib import crc32

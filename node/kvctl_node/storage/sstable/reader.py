@@ -15,8 +15,6 @@ supplies the lowest and highest key, so both ends are verified too. Any read tha
 raises `CorruptRecordError`, which means that the record needs repair, not that it is absent.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

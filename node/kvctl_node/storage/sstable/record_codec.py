@@ -8,8 +8,6 @@ has no checksums and would return flipped bits, so both containers of payloads c
 * **block**: consecutive records of an SSTable, with a header that lists them (see `block`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import Final

@@ -18,8 +18,6 @@ Corruption that is found later does not invalidate entries, because they were ei
 read or written by this process. Errors are never cached.
 """
 
-from __future__ import annotations
-
 from kvctl_node.ports import Record
 from kvctl_node.storage.sstable.record_codec import ABSENT, Absent
 

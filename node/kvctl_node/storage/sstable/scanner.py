@@ -10,8 +10,6 @@ one at which it does. `lost_partitions` contains every token range that overlaps
 other ranges are complete. An intact SSTable has no holes.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from bisect import bisect_right
 from collections import deque

@@ -5,8 +5,6 @@ has an entry for the key. With about one false positive in a thousand, a get cos
 one SSTable read, regardless of the number of SSTables. Recent results are cached (`row_cache`).
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from itertools import count
@@ -150,7 +148,7 @@ class TableSet:
                 raise OSError(f"new SSTable {added.path.name} is corrupt: {added.corruption}")
             with self._database.transaction(added.description.bloom_bytes):
                 update_manifest(self._database, added, replaced)
-        except (OSError, sqlite3.Error):
+        except OSError, sqlite3.Error:
             added.close()
             raise
         self.replace(added, replaced)

@@ -11,8 +11,6 @@ reacquire the GIL for every block, and stall while the event loop is busy.
 The writer runs in a background thread and calls `on_step` after each bounded step.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from contextlib import ExitStack, closing

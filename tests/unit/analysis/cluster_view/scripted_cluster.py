@@ -1,7 +1,5 @@
 """Factories for observations of a five-node cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

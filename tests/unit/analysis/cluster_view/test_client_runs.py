@@ -1,7 +1,5 @@
 """Tests for the history of a load generator's run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import reduce
 from typing import Any

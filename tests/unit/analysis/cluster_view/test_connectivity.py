@@ -1,7 +1,5 @@
 """Tests for deriving node conditions from process status and liveness views, and routing keys."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests that an incident stays readable although the dashboard limits the events that it keeps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from functools import reduce as fold

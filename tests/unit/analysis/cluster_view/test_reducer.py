@@ -1,7 +1,5 @@
 """Tests for reducing observations into a cluster view."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests for the sentence that says what is wrong with a cluster."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests for Mermaid sequence diagrams, which show events as notes and their causes as arrows."""
 
-from __future__ import annotations
-
 from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
 from kvctl.analysis.happened_before import event_key
 from kvctl_node.protocol.events import NodeEvent

@@ -1,7 +1,5 @@
 """Tests for rendering events as a space-time diagram."""
 
-from __future__ import annotations
-
 from xml.etree import ElementTree
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the comparison of a key's copies, and for the table that shows it."""
 
-from __future__ import annotations
-
 from kvctl.analysis.keys.copy_table import CopyRow, copy_rows, plain_rows
 from kvctl.analysis.keys.key_verdict import describe_verdict
 from kvctl.engine.key_copies import KeyCopies, Reading

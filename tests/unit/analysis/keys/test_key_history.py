@@ -1,7 +1,5 @@
 """Tests that a key's history derives order and siblings from causal contexts, not timestamps."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for which batches of hints belong in the history of a key that they do not name."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.keys.key_log import KeyLog

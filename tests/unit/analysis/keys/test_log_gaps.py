@@ -1,7 +1,5 @@
 """Tests for the evidence that the event logs lack some writes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.keys.log_gaps import LogGaps

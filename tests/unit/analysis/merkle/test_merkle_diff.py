@@ -1,7 +1,5 @@
 """Tests for navigating the Merkle tree of a replica pair and comparing the two nodes' responses."""
 
-from __future__ import annotations
-
 from kvctl.analysis.merkle.merkle_diff import (
     LevelDiff,
     SubtreeDiff,

@@ -1,7 +1,5 @@
 """Scripted events of incidents. Times are in seconds since `BEGAN_MS`."""
 
-from __future__ import annotations
-
 from kvctl.engine.operator_events import OperatorAction
 from kvctl_node.protocol.events import NodeEvent
 from tests.support.events import typed_event

@@ -1,7 +1,5 @@
 """Scripted faults and load, and the summaries of their incidents."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

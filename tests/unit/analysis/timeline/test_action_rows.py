@@ -1,7 +1,5 @@
 """Tests for the times and the wording of the rows that come from the cluster's own log."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the load samples, and of the rows that their failures get."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.client_runs import RUNS_MAX, extend_runs

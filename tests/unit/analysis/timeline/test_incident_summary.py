@@ -1,7 +1,5 @@
 """Tests of what the summary of an incident says, and of how it fits a pane."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of where incidents begin and end, and of what counts as their causes."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the labels of injected faults and recoveries."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.timeline.interventions import interventions

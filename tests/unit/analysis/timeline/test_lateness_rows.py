@@ -1,7 +1,5 @@
 """Tests that the timeline blames a node for late responses only if `kvctl status` would."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the phases of an incident, and of the costs that they report."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for the rows in which the timeline presents an incident."""
 
-from __future__ import annotations
-
 from itertools import permutations, product
 
 import pytest

@@ -1,7 +1,5 @@
 """Fixtures for a kvctl home directory with one healthy, stopped cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Helpers that run `kvctl doctor` on a home directory and assert on its findings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kvctl.cluster.home import Home

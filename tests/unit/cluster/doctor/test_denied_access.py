@@ -1,7 +1,5 @@
 """Tests that a file that the user cannot reach is not taken for a missing one."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that `kvctl doctor` finds damage from crashes and manual edits but deletes no data."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

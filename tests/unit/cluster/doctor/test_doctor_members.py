@@ -1,7 +1,5 @@
 """Tests for what `kvctl doctor` reports after an interrupted membership change."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for how `kvctl doctor` decides whether to stop a leftover process."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for which exits count as crashes, and for who may record them."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

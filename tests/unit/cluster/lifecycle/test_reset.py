@@ -1,7 +1,5 @@
 """Tests for what a reset erases from the directory of a stopped cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for deciding whether a key's discarded copies hold a version that the others lack."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

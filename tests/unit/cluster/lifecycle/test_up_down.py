@@ -1,7 +1,5 @@
 """Tests for cluster creation that races with other commands or fails."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import AbstractContextManager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for upgrading an earlier release's data before the nodes start. No processes run here."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

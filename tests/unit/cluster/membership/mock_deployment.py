@@ -1,7 +1,5 @@
 """A deployment for tests that script the nodes' responses."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """A deployment with a virtual clock, whose nodes give scripted responses and record requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import nullcontext

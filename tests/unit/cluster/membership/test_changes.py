@@ -1,7 +1,5 @@
 """Tests for requesting membership changes, and deciding which nodes can be removed afterward."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import repeat
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Tests for finalizing, resuming and canceling a membership change, with scripted nodes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

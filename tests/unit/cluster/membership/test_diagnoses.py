@@ -1,7 +1,5 @@
 """Tests for admitting new disks, and for what `kvctl doctor` reports and does about membership."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests that finalizing a change saves N and capacities and keeps the configuration valid."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for blocking nodes, declaring them lost and overruling that, with scripted nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cluster.membership.blocking import block_nodes, open_removals, stuck_nodes

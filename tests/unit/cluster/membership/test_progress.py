@@ -1,7 +1,5 @@
 """Tests for deriving the progress of a membership change from the nodes' responses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for estimating a force-removal's data loss from the topology and node reports."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

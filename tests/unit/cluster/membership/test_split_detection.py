@@ -1,7 +1,5 @@
 """Tests for recognizing a split in the nodes' responses, and for forcing a topology to end it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests for canceling a change and cleaning up joining nodes during a topology vote."""
 
-from __future__ import annotations
-
 from itertools import chain, repeat
 from typing import Any
 from unittest.mock import Mock

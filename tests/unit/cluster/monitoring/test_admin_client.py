@@ -1,7 +1,5 @@
 """Tests for admin requests to nodes that are down or that reject them."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

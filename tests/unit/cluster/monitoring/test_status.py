@@ -1,7 +1,5 @@
 """Tests for the built-in engine's health check."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for `kvctl wait` conditions and `kvctl repair` progress, using scripted nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import combinations
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for readiness checks, and the error reported when a node fails to start."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import nullcontext
 from functools import partial

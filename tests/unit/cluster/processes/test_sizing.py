@@ -1,7 +1,5 @@
 """Tests for the timing of large clusters, and the warning that a cluster does not fit."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

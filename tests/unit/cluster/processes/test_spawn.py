@@ -1,7 +1,5 @@
 """Tests for spawning a node process: leftover exit files and operating system errors."""
 
-from __future__ import annotations
-
 import errno
 import gc
 import os

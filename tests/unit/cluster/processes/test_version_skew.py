@@ -1,7 +1,5 @@
 """Tests for detecting the version of a running node from its command line."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

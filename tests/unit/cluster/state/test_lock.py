@@ -1,7 +1,5 @@
 """Tests that the cluster lock is exclusive and tells waiting commands which command holds it."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

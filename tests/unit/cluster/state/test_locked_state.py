@@ -1,7 +1,5 @@
 """Tests that a command waits for the nodes whose blocks it releases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

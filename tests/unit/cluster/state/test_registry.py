@@ -1,7 +1,5 @@
 """Tests that the registry stores run state as JSON and never hangs on a corrupt file."""
 
-from __future__ import annotations
-
 import sqlite3
 import stat
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Tests for rasterizing the ring into terminal cells and laying out each node's arc."""
 
-from __future__ import annotations
-
 from itertools import groupby
 
 import pytest

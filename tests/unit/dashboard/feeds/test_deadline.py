@@ -1,7 +1,5 @@
 """Tests that a poll's deadline and round-trip time exclude the dashboard's own lag."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Sequence

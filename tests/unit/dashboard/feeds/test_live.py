@@ -1,7 +1,5 @@
 """Tests that the live feed delivers the client load log. No node responds, and no socket opens."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

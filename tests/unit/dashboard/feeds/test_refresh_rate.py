@@ -1,7 +1,5 @@
 """Tests that the live feed polls often while the cluster is busy and rarely while it is idle."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

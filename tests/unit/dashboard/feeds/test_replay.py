@@ -1,7 +1,5 @@
 """Tests for recording a feed and replaying it from any point in time."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

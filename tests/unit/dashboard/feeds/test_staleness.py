@@ -1,7 +1,5 @@
 """Tests for the detection of a stalled feed."""
 
-from __future__ import annotations
-
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.engine.event_parsing import read_event
 from tests.unit.analysis.cluster_view.scripted_cluster import (

@@ -1,7 +1,5 @@
 """Tests for the state of the replicas, from their roots and the latest check."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, Observation, PairDifference

@@ -1,7 +1,5 @@
 """Tests for explanations of outages, quorums, siblings and repairs in the current cluster."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

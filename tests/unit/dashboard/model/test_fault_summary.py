@@ -1,7 +1,5 @@
 """Tests for the letters of a partition's sides, and the nodes that a fault marks."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that a queue counts as delivered only if a delivery has emptied it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests for attributing the changes of a node's process to the operator's actions."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import Observation

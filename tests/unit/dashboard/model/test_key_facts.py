@@ -1,7 +1,5 @@
 """Tests for what a view alone says about a key."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import ConflictScan

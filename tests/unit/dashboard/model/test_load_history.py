@@ -1,7 +1,5 @@
 """Tests for the load history, which is derived from the nodes' counters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the collapsing of repeated log entries."""
 
-from __future__ import annotations
-
 from kvctl.dashboard.model.log_repeats import (
     GAP_MAX_MS,
     LogEntry,

@@ -1,7 +1,5 @@
 """Tests for the places at which a narrated step is split, and at which a table is wrapped."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.model.narration_screens import fit_table, split_into_screens

@@ -1,7 +1,5 @@
 """Tests for the reason for a node's outage, and the command that ends it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

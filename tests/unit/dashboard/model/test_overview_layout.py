@@ -1,7 +1,5 @@
 """Tests for the sizes of the overview's panes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.model.overview_layout import (

@@ -1,7 +1,5 @@
 """Tests for planning network partitions: groups, links, presets and the equivalent command."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests for rebalance progress as shown in the dashboard."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

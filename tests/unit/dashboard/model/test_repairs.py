@@ -1,7 +1,5 @@
 """Tests for the list of repairs, and the duration of a recovery."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

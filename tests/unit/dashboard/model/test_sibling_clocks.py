@@ -1,7 +1,5 @@
 """Tests for sibling vector clocks: their bars and common ancestor, and for merging values."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

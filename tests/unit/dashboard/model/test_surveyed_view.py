@@ -1,7 +1,5 @@
 """Tests for the view that is built from the surveys of a Cassandra cluster."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Tests for the excerpts of values on the key page."""
 
-from __future__ import annotations
-
 from hypothesis import example, given
 from hypothesis import strategies as st
 

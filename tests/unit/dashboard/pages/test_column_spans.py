@@ -1,7 +1,5 @@
 """Tests for the widths of a table's columns, and the gaps between them."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from operator import gt
 

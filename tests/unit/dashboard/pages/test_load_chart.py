@@ -1,7 +1,5 @@
 """Tests for the load page's chart, as it reads without color."""
 
-from __future__ import annotations
-
 from itertools import product
 
 from rich.console import Console

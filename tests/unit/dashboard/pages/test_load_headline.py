@@ -1,7 +1,5 @@
 """Tests that the load page's headlines give the clients' figures, or claim only what is proven."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the figures in the load page's table."""
 
-from __future__ import annotations
-
 from kvctl.dashboard.pages.load import load_table
 from kvctl.dashboard.widgets.fixed_table import Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, node_color

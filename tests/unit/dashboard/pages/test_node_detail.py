@@ -1,7 +1,5 @@
 """Tests for the load in a node's details."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

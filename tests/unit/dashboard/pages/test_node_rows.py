@@ -1,7 +1,5 @@
 """Tests for how the tables of nodes show lateness."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.feeds.base import FeedKind

@@ -1,7 +1,5 @@
 """Tests for the words that explain the ring's rim."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.widgets.ring_legend import Rim, describe_failure, rim_legend

@@ -1,7 +1,5 @@
 """Tests for the autoscaling policy, exercised over hours of simulated time."""
 
-from __future__ import annotations
-
 import math
 import random
 import re

@@ -1,7 +1,5 @@
 """Tests for converting cluster status into samples for the autoscaling policy."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for how the autoscaler's worker applies and reports its policy's decisions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

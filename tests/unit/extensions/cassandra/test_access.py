@@ -1,7 +1,5 @@
 """Tests for the access control of local Cassandra nodes that need no Java."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import zipfile

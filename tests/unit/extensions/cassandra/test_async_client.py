@@ -1,7 +1,5 @@
 """Tests for how the asyncio client of Cassandra sets itself up, is canceled and closes."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests for the command lines of a local Cassandra cluster's background tasks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

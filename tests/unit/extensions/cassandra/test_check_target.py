@@ -1,7 +1,5 @@
 """Tests for the faults and the convergence check of `kvctl check` on a Cassandra cluster."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock, call
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the statements that a Cassandra client sends, and for the requests that it rejects."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import Mock
 

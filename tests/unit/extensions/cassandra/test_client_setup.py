@@ -1,7 +1,5 @@
 """Tests for a Cassandra client whose session misbehaves while it is set up or closed."""
 
-from __future__ import annotations
-
 from itertools import cycle
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests for interpreting the outcome of a lightweight transaction."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

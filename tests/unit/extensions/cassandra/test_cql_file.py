@@ -1,7 +1,5 @@
 """Tests for splitting a CQL file into statements."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Finding an application's statements among the frames of a CQL connection."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

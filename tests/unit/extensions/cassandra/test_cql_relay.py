@@ -1,7 +1,5 @@
 """The proxy's CQL ports, in front of a server that echoes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for `flush` and `compact` on a local Cassandra cluster. A script replaces nodetool."""
 
-from __future__ import annotations
-
 import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")

@@ -1,7 +1,5 @@
 """Tests for Cassandra clients in a forked child. Each program runs in its own interpreter."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

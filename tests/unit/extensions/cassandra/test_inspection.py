@@ -1,7 +1,5 @@
 """Tests for interpreting the rows of a node's virtual tables."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

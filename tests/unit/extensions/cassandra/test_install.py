@@ -1,7 +1,5 @@
 """Tests for downloading Cassandra. A script replaces Maven, so nothing is downloaded."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.errors import NodeStartError

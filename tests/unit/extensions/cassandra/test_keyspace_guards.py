@@ -1,7 +1,5 @@
 """Tests that repair and the data loss guards consider every keyspace. No node is started."""
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from datetime import UTC, datetime

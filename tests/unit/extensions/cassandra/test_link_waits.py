@@ -1,7 +1,5 @@
 """Tests for the links that `heal`, `resume` and `up` wait for on Cassandra."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from unittest.mock import MagicMock, Mock
 

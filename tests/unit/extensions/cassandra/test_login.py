@@ -1,7 +1,5 @@
 """Tests for the statements that set up kvctl's role on a local cluster."""
 
-from __future__ import annotations
-
 from unittest.mock import MagicMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for adding and removing the nodes of a local Cassandra cluster. No node is started."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

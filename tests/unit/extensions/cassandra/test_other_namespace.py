@@ -1,7 +1,5 @@
 """Tests for a local Cassandra cluster whose processes kvctl cannot see."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

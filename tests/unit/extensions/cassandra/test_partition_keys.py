@@ -1,7 +1,5 @@
 """Tests for parsing partition keys. The tokens are those that Cassandra 5.0's `token()` returns."""
 
-from __future__ import annotations
-
 import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")

@@ -1,7 +1,5 @@
 """Tests for the fault proxy, between plain sockets that stand in for two nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

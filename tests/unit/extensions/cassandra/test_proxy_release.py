@@ -1,7 +1,5 @@
 """Tests for a fault proxy that another release started."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import MagicMock
 

@@ -1,7 +1,5 @@
 """Tests for `repair` and `merkle` JSON output on Cassandra, which has no key or byte counts."""
 
-from __future__ import annotations
-
 import jsonschema
 import msgspec
 

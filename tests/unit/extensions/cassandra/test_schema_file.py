@@ -1,7 +1,5 @@
 """Tests for choosing the statements that apply a schema file, or return a cluster to it."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the ring, reports and wait conditions that are derived from a Cassandra snapshot."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Tests for token assignment and replica placement of local Cassandra clusters."""
 
-from __future__ import annotations
-
 import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")

@@ -1,7 +1,5 @@
 """Tests for the cleanup after a command is killed while it starts Cassandra processes."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

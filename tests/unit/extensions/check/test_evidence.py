@@ -1,7 +1,5 @@
 """Tests of what each checker counts, and of the operations that it cites for a violation."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

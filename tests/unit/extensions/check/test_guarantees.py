@@ -1,7 +1,5 @@
 """Tests that every checker accepts correct histories and identifies a violating operation."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

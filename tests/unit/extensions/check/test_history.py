@@ -1,7 +1,5 @@
 """Tests for reading and writing histories, including Jepsen's, and reporting invalid lines."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that a history has the same meaning, and the same errors, in JSON and in EDN."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

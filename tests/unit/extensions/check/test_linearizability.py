@@ -1,7 +1,5 @@
 """Tests for the linearizability search, using brute force and known-bad histories."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """Tests for serializability of multi-key transactions in Elle's format."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from itertools import chain, permutations

@@ -1,7 +1,5 @@
 """Tests that a verdict has a reason, and is valid only if the history tests the guarantees."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

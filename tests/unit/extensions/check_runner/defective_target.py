@@ -1,7 +1,5 @@
 """An in-memory store with two replicas and an optional defect that a crash triggers."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

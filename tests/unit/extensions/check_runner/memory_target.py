@@ -1,7 +1,5 @@
 """An in-memory target for trials, which can be configured to violate its guarantees."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator

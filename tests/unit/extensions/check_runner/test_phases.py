@@ -1,7 +1,5 @@
 """Tests that run every workload on an in-memory store, with and without bugs and faults."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

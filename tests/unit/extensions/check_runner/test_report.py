@@ -1,7 +1,5 @@
 """Tests that the report is self-contained and shows the verdict, then every violation."""
 
-from __future__ import annotations
-
 import random
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a check finds defects although its clients overwrite every key that they use."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Tests that the HTTP gateway's parameters and headers reach the client, and its results return."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 The tests use a real server and a stub client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json
@@ -85,7 +83,7 @@ class Gateway:
 async def read_reply(reader: asyncio.StreamReader) -> Reply | None:
     try:
         head = await reader.readuntil(b"\r\n\r\n")
-    except (asyncio.IncompleteReadError, ConnectionResetError):
+    except asyncio.IncompleteReadError, ConnectionResetError:
         return None
     assert b"Content-Type: application/json" in head
     assert b"nosniff" in head

@@ -1,7 +1,5 @@
 """Tests for the count and the log of refused connections."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for when lab assertions hold, and for how they explain their results."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.errors import ExitCode, RefutedError, exit_code_of

@@ -1,7 +1,5 @@
 """Tests that the demos also pass on a simulated cluster, with the same commands and assertions."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests of the commands that a scenario can run in the lab, through `LabEngine`."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that the bundled lab examples demonstrate their topics and render as diagrams."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Tests that `kvctl lab find` searches for a minimal run that satisfies an assertion."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.check.shrink import minimize

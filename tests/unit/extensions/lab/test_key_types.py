@@ -1,7 +1,5 @@
 """Tests for linearizable keys, counters and sets in the lab."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.demos.command_executor import run_on_engine

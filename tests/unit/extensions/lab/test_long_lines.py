@@ -1,7 +1,5 @@
 """Tests that long lines are parsed in linear time. In quadratic time, each test times out."""
 
-from __future__ import annotations
-
 from kvctl.extensions.lab.assertions.parser import parse_assertion
 from kvctl.extensions.lab.puzzles.rules import resembles_rules
 from kvctl.extensions.lab.steps.grammar import parse_step

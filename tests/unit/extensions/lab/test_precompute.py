@@ -1,7 +1,5 @@
 """Tests that the lab's idle-time work does not hold up the user's input."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

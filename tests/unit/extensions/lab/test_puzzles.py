@@ -1,7 +1,5 @@
 """Tests that every puzzle is solved by its reference solution, and only at the last step."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

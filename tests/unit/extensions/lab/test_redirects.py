@@ -1,7 +1,5 @@
 """A lab client without `--via` is served where most of its key's primary replicas are."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.lab.steps.session import Run

@@ -1,7 +1,5 @@
 """Tests for the output of each lab step, and for the determinism of lab runs."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

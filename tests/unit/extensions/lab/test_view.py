@@ -1,7 +1,5 @@
 """Tests for the dashboard's view of a lab run."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.dashboard.model.incident_marks import incident_marks

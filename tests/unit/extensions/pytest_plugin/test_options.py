@@ -1,7 +1,5 @@
 """Tests that each option of the pytest plugin means the same wherever it is given."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

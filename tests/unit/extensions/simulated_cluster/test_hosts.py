@@ -1,7 +1,5 @@
 """Tests for a simulated host whose turns or commits are slow."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

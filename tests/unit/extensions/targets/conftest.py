@@ -1,7 +1,5 @@
 """Fixtures that keep the user's own credentials out of the tests, and supply certificates."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

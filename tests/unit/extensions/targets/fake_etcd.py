@@ -1,7 +1,5 @@
 """Servers for etcd's JSON API that take the place of `http.client`, so that no request is sent."""
 
-from __future__ import annotations
-
 import json
 import socket
 from base64 import b64decode, b64encode

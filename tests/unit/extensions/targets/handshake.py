@@ -1,7 +1,5 @@
 """A TLS handshake in memory, which shows what a client context trusts and presents."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from pathlib import Path

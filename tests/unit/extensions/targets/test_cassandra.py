@@ -3,8 +3,6 @@
 The tests need no server.
 """
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 import sys

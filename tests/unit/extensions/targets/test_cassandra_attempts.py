@@ -1,7 +1,5 @@
 """Tests for the coordinators that a Cassandra request tries, and the outcome that it reports."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import Future
 from typing import Any

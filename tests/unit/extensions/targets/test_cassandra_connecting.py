@@ -1,7 +1,5 @@
 """Tests for how the real driver connects and reconnects, with scripted failures for its sockets."""
 
-from __future__ import annotations
-
 import ssl
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that table scans request pages that a Cassandra node can hold in memory."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests for the login, TLS settings and options with which the Cassandra driver is built."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from unittest.mock import MagicMock, Mock

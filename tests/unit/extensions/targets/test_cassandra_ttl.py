@@ -1,7 +1,5 @@
 """Tests for conversion between expiry times and Cassandra's TTLs."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the adapter that gives an external store the interface of kvctl's client."""
 
-from __future__ import annotations
-
 import threading
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests that a check compares the target's replicas and deletes its keys after the workload."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable, Sequence

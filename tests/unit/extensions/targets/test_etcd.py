@@ -1,7 +1,5 @@
 """Tests for the etcd driver's login, and for a URL that names another kind of HTTP server."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer

@@ -1,7 +1,5 @@
 """Tests for the etcd driver's login, failover and requests, against servers in memory."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack, closing
 from types import SimpleNamespace

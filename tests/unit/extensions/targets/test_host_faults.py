@@ -1,7 +1,5 @@
 """Tests that disk and clock faults affect a real storage engine, which detects corruption."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests for verifying a load into an external store by reading the keys back."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.cli.commands.load_verify import INSERT_BATCH_SIZE, LoadVerifier

@@ -1,7 +1,5 @@
 """Tests for a check's requirements on an existing kvctl cluster, and for the state it preserves."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from unittest.mock import Mock, call

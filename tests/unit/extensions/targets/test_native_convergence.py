@@ -1,7 +1,5 @@
 """Tests that a check waits for its own keys to converge, and for no others."""
 
-from __future__ import annotations
-
 from kvctl.cluster.monitoring.wait import check_converged
 from kvctl.extensions.targets.native_convergence import KeysConverged
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints

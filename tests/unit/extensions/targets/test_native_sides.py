@@ -1,7 +1,5 @@
 """A check sends some of its requests to each side of a partition."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for choosing a URL's driver, and for explaining why no server could be reached."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from unittest.mock import Mock
 

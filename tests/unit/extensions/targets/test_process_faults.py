@@ -1,7 +1,5 @@
 """Tests for how a fault restarts an external server. Every process here is a mock."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests for the Redis driver against replies that a current, healthy server does not send."""
 
-from __future__ import annotations
-
 from unittest.mock import MagicMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the settings that redis-py gets from a URL, and for the meaning of its errors."""
 
-from __future__ import annotations
-
 import ssl
 from unittest.mock import MagicMock, Mock
 

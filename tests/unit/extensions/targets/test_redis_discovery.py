@@ -1,7 +1,5 @@
 """Tests for finding out what is behind a Redis address, with scripted servers."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field

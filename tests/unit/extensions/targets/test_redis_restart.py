@@ -1,7 +1,5 @@
 """Tests for the directory in which a killed Redis server is started again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

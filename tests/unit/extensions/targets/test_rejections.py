@@ -1,7 +1,5 @@
 """Tests for identifying the external store errors that guarantee a write was not applied."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer

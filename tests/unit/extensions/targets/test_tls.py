@@ -1,7 +1,5 @@
 """Tests for the TLS settings of Redis and etcd URLs, with handshakes in memory."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 

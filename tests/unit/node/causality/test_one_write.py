@@ -1,7 +1,5 @@
 """Tests that a retried request acts as one write: superseding any of its dots supersedes all."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

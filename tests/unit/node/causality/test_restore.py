@@ -1,7 +1,5 @@
 """Tests that a restored key looks the same to clients but has new internal dots."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The gets to which `allow_stale` applies, and how the setting is stored."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.config import QuorumConfig, QuorumMode

@@ -1,7 +1,5 @@
 """Tests that an invalid configuration is rejected with a message that names the problem."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig

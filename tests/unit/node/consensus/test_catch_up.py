@@ -1,7 +1,5 @@
 """Tests for the queries with which a joining node catches up on the topology log."""
 
-from __future__ import annotations
-
 import random
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests for which topology the driver proposes next and what it waits for."""
 
-from __future__ import annotations
-
 import math
 import re
 

@@ -1,7 +1,5 @@
 """Unit tests for the components of topology consensus."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

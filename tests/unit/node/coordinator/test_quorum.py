@@ -1,7 +1,5 @@
 """Tests that a quorum counts each node once per group and detects success and failure."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Tests for how a replica handles a frame with a mix of messages."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster

@@ -1,7 +1,5 @@
 """Tests for the choice of the messages that leave a turn before its sync."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

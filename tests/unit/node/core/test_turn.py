@@ -1,7 +1,5 @@
 """Tests for the order of steps in a turn and for throttled timer polling."""
 
-from __future__ import annotations
-
 import math
 from unittest.mock import Mock
 

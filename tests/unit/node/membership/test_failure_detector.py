@@ -1,7 +1,5 @@
 """Tests for the evidence that the failure detector needs to mark a node suspect or down."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests that a three-message gossip exchange syncs both nodes and leaves no version gaps."""
 
-from __future__ import annotations
-
 import random
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """Tests for direct liveness probes: when a peer becomes unreachable and when it recovers."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.config import TimingConfig

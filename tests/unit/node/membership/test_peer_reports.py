@@ -1,7 +1,5 @@
 """What a node concludes from its peers' reports: who is late, and who is better connected."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that every message round-trips and that invalid bytes raise only a classified error."""
 
-from __future__ import annotations
-
 import re
 import types
 import typing

@@ -1,7 +1,5 @@
 """Tests for the event clock, a bounded vector clock that frames carry to order events."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests of the event types, and of their way through a log line and back."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for decoding status snapshots that are malformed or come from other versions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests for trace sampling and for the collector configuration in the manual."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.manual.catalog import topic_text

@@ -1,7 +1,5 @@
 """One node's components, for tests that call them directly and play the part of its peers."""
 
-from __future__ import annotations
-
 import random
 from itertools import count
 

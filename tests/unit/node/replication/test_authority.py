@@ -3,8 +3,6 @@
 The tests cover what each condition applies to, when it ends, and whether it survives a restart.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.simulated_cluster.memory_storage import MemoryStorageEngine

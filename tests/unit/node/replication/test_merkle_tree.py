@@ -1,7 +1,5 @@
 """Tests that the incrementally updated Merkle tree always equals a full recomputation."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

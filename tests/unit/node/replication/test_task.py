@@ -1,7 +1,5 @@
 """Tests that a task resumes when all peers have responded or the timeout expires."""
 
-from __future__ import annotations
-
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import HandoffAck, HomeCopies, HomeHeld

@@ -1,7 +1,5 @@
 """Hypothesis strategies that generate clusters, and assertions about replica placement."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Properties of replica placement in a new cluster and after each topology change."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from fractions import Fraction

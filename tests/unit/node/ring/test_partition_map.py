@@ -1,7 +1,5 @@
 """Tests for the encoding of a partition map."""
 
-from __future__ import annotations
-
 import mmh3
 import pytest
 from hypothesis import given

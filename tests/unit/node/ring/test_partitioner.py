@@ -1,7 +1,5 @@
 """Tests that keys map evenly and reproducibly to token ranges and Merkle leaves."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

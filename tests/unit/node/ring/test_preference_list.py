@@ -1,7 +1,5 @@
 """Tests for preference lists and the assignment of fallback nodes."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Per-test clusters of ZeroMQ transports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

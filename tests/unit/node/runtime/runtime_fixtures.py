@@ -1,7 +1,5 @@
 """Shared helpers for runtime tests: cluster configuration, keys, clients and fakes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace

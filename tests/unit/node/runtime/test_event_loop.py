@@ -1,7 +1,5 @@
 """Tests that a turn commits before sending, sends nothing on failure and waits only as needed."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import os

@@ -1,7 +1,5 @@
 """Tests for the event loop with real sockets and signals."""
 
-from __future__ import annotations
-
 import os
 import signal
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Tests for computing the file descriptor budget and raising or checking the limit."""
 
-from __future__ import annotations
-
 import resource
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests that concurrent writes share a commit, and that no response waits for one needlessly."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from random import Random
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Tests for GC scheduling, the boot ID and process statistics."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from collections.abc import Iterator

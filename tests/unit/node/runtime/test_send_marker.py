@@ -1,7 +1,5 @@
 """Tests that the send marker vouches only for a killed process whose commits are all on disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

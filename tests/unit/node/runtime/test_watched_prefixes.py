@@ -1,7 +1,5 @@
 """Tests for how a node learns of watches, and exempts their keys from sampling."""
 
-from __future__ import annotations
-
 import fcntl
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Shared helpers that fill storage engines with predictable data."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from pathlib import Path

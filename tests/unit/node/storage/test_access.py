@@ -1,7 +1,5 @@
 """Tests of the permissions that a node needs before it starts."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

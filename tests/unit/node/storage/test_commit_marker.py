@@ -1,7 +1,5 @@
 """Tests that the commit marker detects a stale data directory but not a normal restart."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

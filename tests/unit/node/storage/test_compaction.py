@@ -1,7 +1,5 @@
 """Tests for which tables are compacted, when, and how failed compactions are handled."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Callable, Iterator

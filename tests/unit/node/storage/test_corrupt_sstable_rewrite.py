@@ -1,7 +1,5 @@
 """Tests that a partial scan and a rewrite keep exactly the records that a get can read."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The `lost+found` directory: what enters it, and what `kvctl load` reads back."""
 
-from __future__ import annotations
-
 import errno
 import json
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests that a memtable accounts for batched and single puts alike."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

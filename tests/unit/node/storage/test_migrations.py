@@ -1,7 +1,5 @@
 """Tests that migration preserves data from earlier formats, even when it is interrupted."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Verifying the files of a stopped node."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests for reading a store without side effects, from a running engine and from its files."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

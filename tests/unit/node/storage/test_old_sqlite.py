@@ -1,7 +1,5 @@
 """Tests for running on an SQLite version that has no STRICT tables, or few variables."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

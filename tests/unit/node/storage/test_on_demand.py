@@ -1,7 +1,5 @@
 """Tests of the admin commands that flush and compact on demand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from pathlib import Path

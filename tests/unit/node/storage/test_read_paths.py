@@ -1,7 +1,5 @@
 """Tests for the path that the storage engine reports for a lookup."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that recovery from missing, unreadable and corrupt files destroys nothing."""
 
-from __future__ import annotations
-
 import errno
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Tests that salvaging a stopped node's store keeps everything that is readable."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from contextlib import AbstractContextManager, closing

@@ -1,7 +1,5 @@
 """Tests that the cost of a prefix scan depends on its results, measured in reads, not time."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 from contextlib import closing

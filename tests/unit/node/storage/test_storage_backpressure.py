@@ -1,7 +1,5 @@
 """Tests that a full disk or failing flush rejects writes, keeps serving reads and loses nothing."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 from threading import Event

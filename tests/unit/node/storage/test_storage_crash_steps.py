@@ -1,7 +1,5 @@
 """Tests that the store holds exactly the committed data after SIGKILL at any engine step."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -5,8 +5,6 @@ Salvage decodes the records and rebuilds the indexes from them, so these runs st
 and keep hints and conflict marks as a node does.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import closing

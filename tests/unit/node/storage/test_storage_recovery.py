@@ -1,7 +1,5 @@
 """Tests for recovery, quarantine and rejection when the engine opens a data directory."""
 
-from __future__ import annotations
-
 import errno
 import random
 import shutil
@@ -159,7 +157,7 @@ def test_flipped_bit_is_harmless_or_detected(store: Path, samples: int) -> None:
         database.write_bytes(corrupted)
         try:
             engine = open_engine(store)
-        except (CorruptRecordError, DataFormatError):
+        except CorruptRecordError, DataFormatError:
             rejected += 1
         else:
             assert has_records(engine, [*TABLES, *LOG]), f"byte {offset}"

@@ -1,7 +1,5 @@
 """Tests of when the commit log is synced, and of what a power failure leaves of it."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

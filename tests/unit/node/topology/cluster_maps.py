@@ -1,7 +1,5 @@
 """Builders and Hypothesis strategies for cluster topologies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for the read and write replicas in each phase of a topology change."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from kvctl_node.topology.active_ring import ActiveRing

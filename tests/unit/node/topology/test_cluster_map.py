@@ -1,7 +1,5 @@
 """Properties of topologies: legal transitions, canonical encoding and overlapping quorums."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests for the initial topology and ring ownership, with one or several data centers."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.config.loader import parse_config

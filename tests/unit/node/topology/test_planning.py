@@ -1,7 +1,5 @@
 """Tests that rebalance plans reach their goal in steps that a joining node cannot block."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

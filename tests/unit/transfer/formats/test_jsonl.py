@@ -1,7 +1,5 @@
 """Tests for the records that `load` cannot read, and the fields that it skips."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.transfer.formats.input_stream import ENCODING_HINT

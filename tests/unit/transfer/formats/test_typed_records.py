@@ -1,7 +1,5 @@
 """Tests for parsing the records of counters and sets."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.transfer.formats.jsonl import parse_record

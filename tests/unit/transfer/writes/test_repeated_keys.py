@@ -1,7 +1,5 @@
 """Tests for the count of repeated keys once it no longer fits in memory."""
 
-from __future__ import annotations
-
 import sqlite3
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """An in-memory gateway whose requests complete when, and in the order that, a test chooses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Tests for the commands that read and write a linearizable key. Replies are those of Redis 7.0."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl.extensions.gateways.redis import command_context

@@ -1,7 +1,5 @@
 """Tests for the bitmap commands of the Redis gateway."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

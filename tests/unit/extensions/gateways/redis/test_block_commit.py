@@ -1,7 +1,5 @@
 """Tests for atomic transactions, WATCH, and the write that queued blocks share."""
 
-from __future__ import annotations
-
 import itertools
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """Tests that gateway commands respond as Redis does, or explain why they are unsupported."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 import pytest

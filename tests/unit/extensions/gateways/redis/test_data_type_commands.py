@@ -1,7 +1,5 @@
 """Tests for counters and sets in the Redis gateway."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.causality.dvvset import merge_objects

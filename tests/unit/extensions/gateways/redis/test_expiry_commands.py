@@ -3,8 +3,6 @@
 For keys without siblings, the expected replies are those of Redis 7.0.
 """
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the key count in INFO, which must neither stall clients nor overload the cluster."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from types import SimpleNamespace

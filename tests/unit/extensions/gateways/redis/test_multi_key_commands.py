@@ -1,7 +1,5 @@
 """Tests for multi-key commands that take longer than the timeout of one operation."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

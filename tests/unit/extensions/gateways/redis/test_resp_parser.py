@@ -1,7 +1,5 @@
 """Tests that the RESP parser handles any split of the stream and rejects malformed frames."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for Lua scripts: what they commit, their limits, their cache and their worker."""
 
-from __future__ import annotations
-
 import itertools
 import selectors
 import signal

@@ -1,7 +1,5 @@
 """Tests for the gateway's event loop, over real sockets."""
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The options of `Simulation.client`, which mean the same as those of `connect`."""
 
-from __future__ import annotations
-
 import pytest
 
 import kvctl

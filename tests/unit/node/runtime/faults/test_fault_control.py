@@ -1,7 +1,5 @@
 """Tests for setting, persisting and lifting link faults by command, fault file and expiry."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

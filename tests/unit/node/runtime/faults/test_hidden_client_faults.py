@@ -1,7 +1,5 @@
 """Tests that a node's statistics do not give away a hidden fault on a client link."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

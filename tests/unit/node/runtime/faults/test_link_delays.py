@@ -1,7 +1,5 @@
 """Tests for the ordering, timing and memory limit of the delayed-frame queue."""
 
-from __future__ import annotations
-
 import math
 
 from hypothesis import given

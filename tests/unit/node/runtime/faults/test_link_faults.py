@@ -1,7 +1,5 @@
 """Tests for message loss, delay and duplication, alone and in combination."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

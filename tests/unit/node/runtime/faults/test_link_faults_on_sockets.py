@@ -1,7 +1,5 @@
 """Tests for one-way faults between real transports, which drop traffic but stay connected."""
 
-from __future__ import annotations
-
 import pytest
 
 from kvctl_node.protocol.peer_messages import Ping

@@ -1,7 +1,5 @@
 """Tests that events are written and published as numbered JSON lines without failing the node."""
 
-from __future__ import annotations
-
 import errno
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the node log's format and its suppression of repeated messages."""
 
-from __future__ import annotations
-
 import logging
 import re
 from pathlib import Path

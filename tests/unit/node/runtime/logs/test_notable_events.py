@@ -1,7 +1,5 @@
 """Tests for the events that appear in the node's log."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

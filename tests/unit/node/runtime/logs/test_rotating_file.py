@@ -1,7 +1,5 @@
 """Tests that rotating files stay bounded, keep lines intact and drop only the oldest file."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that CURVE key files are created once, private, and rejected if exposed or corrupt."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that identical frames to several peers are encoded once and delivered correctly."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

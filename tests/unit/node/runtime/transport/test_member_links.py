@@ -1,7 +1,5 @@
 """Tests that peer links follow membership changes."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

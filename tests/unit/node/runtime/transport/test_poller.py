@@ -1,7 +1,5 @@
 """Tests for socket readiness on top of ZeroMQ's edge-triggered file descriptors."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

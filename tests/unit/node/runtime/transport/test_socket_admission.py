@@ -1,7 +1,5 @@
 """Tests for CURVE authentication on a node's loopback sockets."""
 
-from __future__ import annotations
-
 import itertools
 from pathlib import Path
 

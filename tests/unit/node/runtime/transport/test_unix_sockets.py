@@ -1,7 +1,5 @@
 """Tests for who can use a node's Unix sockets, and for the fallback to TCP."""
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -1,7 +1,5 @@
 """Tests that the transport drops and counts bad or excess traffic and serves the rest."""
 
-from __future__ import annotations
-
 import select
 import socket
 from functools import partial

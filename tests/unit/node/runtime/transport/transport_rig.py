@@ -1,7 +1,5 @@
 """Test harness for real ZeroMQ transports on loopback."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the Bloom filter has no false negatives and few false positives."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests that an SSTable returns correct data or raises, however its file is corrupted."""
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

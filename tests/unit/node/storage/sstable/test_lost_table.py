@@ -1,7 +1,5 @@
 """Tests that rewriting a corrupt SSTable keeps readable records and resurrects no old ones."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Collection

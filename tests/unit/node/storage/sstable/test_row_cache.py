@@ -1,7 +1,5 @@
 """Tests that the row cache is bounded and never returns a wrong record."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from hypothesis import given
