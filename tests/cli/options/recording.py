@@ -5,9 +5,10 @@ are replaced, and return a fixed result.
 """
 
 import inspect
+from annotationlib import Format
 from collections import defaultdict
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import pytest
@@ -68,7 +69,7 @@ _MEMBERSHIP_RESULTS = {
     "plan": _PLAN,
 }
 _CLIENT_METHODS = ("get", "put", "delete", "increment", "set_add", "set_remove", "scan", "batch")
-_signature = cache(inspect.signature)
+_signature = cache(partial(inspect.signature, annotation_format=Format.FORWARDREF))
 
 
 def _returning(result: object) -> Callable[..., object]:
