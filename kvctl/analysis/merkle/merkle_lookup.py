@@ -8,7 +8,7 @@ subtree which is now equal, although others still differ. The path is then chose
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce
-from itertools import groupby, pairwise
+from itertools import batched, groupby, pairwise
 from operator import xor
 from typing import Protocol
 
@@ -128,12 +128,9 @@ def _until_wrong_turn(path: tuple[LevelDiff, ...], target: TreePosition) -> tupl
 def _fetch_ranges(nodes: AdminQueries, pair: Pair) -> LevelDiff:
     """Fetch the hashes of all ranges that the pair shares, as children of the root position."""
     groups = fetch_level(nodes, TreePosition(pair, TreeLevel.GROUPS))
-    numbers = tuple(group.number for group in groups.children)
     parts = [
-        _fetch_children(
-            nodes, TreePosition(pair, TreeLevel.PARTITIONS), numbers[start : start + PARENTS_MAX]
-        )
-        for start in range(0, len(numbers), PARENTS_MAX)
+        _fetch_children(nodes, TreePosition(pair, TreeLevel.PARTITIONS), numbers)
+        for numbers in batched((group.number for group in groups.children), PARENTS_MAX)
     ]
     problem = next((part.problem for part in (groups, *parts) if part.problem), "")
     children = () if problem else tuple(child for part in parts for child in part.children)

@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import chain, islice
+from itertools import batched, chain, islice
 from os import fsdecode
 from typing import TYPE_CHECKING
 
@@ -49,7 +49,7 @@ class PrefixDeletion:
     def run(self, results: Iterator[GetResult], progress: Progress) -> None:
         """Delete the keys. After a failed batch, only count the rest, which could each time out."""
         try:
-            while chunk := list(islice(results, BATCH_KEYS)):
+            for chunk in batched(results, BATCH_KEYS):
                 self.matched += len(chunk)
                 if self.error is None:
                     self._delete(chunk, progress)

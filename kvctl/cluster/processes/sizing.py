@@ -60,9 +60,7 @@ def with_scaled_timing(config: ClusterConfig) -> tuple[ClusterConfig, tuple[str,
 def inspect_machine(cgroup: Path = _CGROUP) -> Machine:
     """Return the available memory and cores, within a container's cgroup v2 limits."""
     memory_bytes = min([psutil.virtual_memory().available, *_read_limit(cgroup / "memory.max")])
-    cores: float = os.cpu_count() or 1
-    if hasattr(os, "sched_getaffinity"):
-        cores = len(os.sched_getaffinity(0))
+    cores: float = os.process_cpu_count() or 1
     match _read_limit(cgroup / "cpu.max"):
         case [quota, period]:
             cores = min(cores, quota / period)

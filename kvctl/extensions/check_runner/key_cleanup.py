@@ -8,6 +8,7 @@ import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from itertools import batched
 
 from kvctl.extensions.targets.target import Target
 from kvctl.text.plural import pluralize
@@ -24,7 +25,7 @@ class KeyCleanup:
     def __init__(self, target: Target, keys: Sequence[str], prefix: str) -> None:
         self._target = target
         self._prefix = prefix
-        groups = [keys[start : start + GROUP_KEYS] for start in range(0, len(keys), GROUP_KEYS)]
+        groups = list(batched(keys, GROUP_KEYS))
         self._shares = [groups[number::CONNECTIONS] for number in range(CONNECTIONS)]
         """The remaining groups of each connection."""
         self._error: StoreError | None = None

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from functools import cache
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from itertools import islice
+from itertools import batched
 from typing import Any, Final
 
 import msgspec
@@ -212,8 +212,7 @@ class EtcdStore(Store):
         self.request("kv/put", body, writes=True)
 
     def records(self, prefix: str) -> Iterator[StoreRecord]:
-        keys = self.keys(prefix)
-        while page := list(islice(keys, RECORDS_PER_PAGE)):
+        for page in batched(self.keys(prefix), RECORDS_PER_PAGE):
             body = {"key": _to_base64(page[0]), "range_end": _to_base64(page[-1] + b"\0")}
             lease_end_ms = cache(self._lease_end_ms)
             for entry in self.request("kv/range", body).get("kvs", ()):

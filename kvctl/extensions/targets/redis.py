@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Any
 
@@ -195,8 +195,7 @@ class RedisStore(Store):
         self._execute("SET", encode_key(key), value, "PXAT", expires_ms, writes=True)
 
     def records(self, prefix: str) -> Iterator[StoreRecord]:
-        keys = self.keys(prefix)
-        while page := list(islice(keys, RECORDS_PER_PAGE)):
+        for page in batched(self.keys(prefix), RECORDS_PER_PAGE):
             yield from self._read_page(page)
 
     def _read_page(self, keys: Sequence[bytes]) -> list[StoreRecord]:

@@ -38,7 +38,7 @@ def grade_all(
     puzzle: Puzzle, submissions: Sequence[Submission], cpu_s: float = CPU_S_DEFAULT
 ) -> Iterator[LabGrade]:
     """Grade the submissions in parallel, and yield their grades in order."""
-    slots = min(os.cpu_count() or 1, WORKERS_MAX)
+    slots = min(os.process_cpu_count() or 1, WORKERS_MAX)
     running: dict[int, _Worker] = {}
     finished: dict[int, LabGrade] = {}
     started = 0
