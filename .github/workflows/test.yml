@@ -19,7 +19,6 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: |
-            3.11
             3.15
             3.14
       - uses: actions/setup-node@v6
@@ -31,7 +30,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest]
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+        python: ["3.14", "3.15"]
     runs-on: ${{ matrix.os }}
     steps:
       - uses: actions/checkout@v6
@@ -46,7 +45,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: pip install uv && uv venv
       - run: uv pip install --resolution lowest-direct -e '.[dev,web]'
       - run: . .venv/bin/activate && python -m pytest -n auto --dist loadfile
@@ -65,7 +64,7 @@ jobs:
         if: matrix.old-python
         uses: actions/setup-python@v6
         with:
-          python-version: "3.10"
+          python-version: "3.13"
       - uses: ./.github/actions/cluster
         with:
           redis: "true"
@@ -73,7 +72,7 @@ jobs:
       - run: python3 -c 'import os; assert os.environ["REDIS_URL"]'
       - name: Check that the action left the job's own Python in place
         if: matrix.old-python
-        run: python3 -c 'import sys; assert sys.version_info[:2] == (3, 10)'
+        run: python3 -c 'import sys; assert sys.version_info[:2] == (3, 13)'
   image:
     runs-on: ubuntu-latest
     steps:

@@ -155,7 +155,7 @@ def test_a_lab_that_must_exit_saves_any_new_steps(steps: list[str], log_director
     app = LabApp(Run(steps=["put opened before"]), paints_per_s=0)
 
     async def feed() -> None:
-        bug()  # Since Python 3.12, Textual runs this before `run_worker` has returned.
+        bug()  # Textual runs this before `run_worker` has returned.
 
     async def crash(_: object) -> None:
         for step in steps:

@@ -31,8 +31,6 @@ def unpack_release(release: str, folder: Path) -> Path:
     All nodes of the store were killed during a network partition.
     """
     with tarfile.open(Path(__file__).with_name(f"{release}.tar.xz")) as archive:
-        # Debian 12 has Python 3.11.2, which lacks the `filter` argument.
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(folder)
     return folder / "home"
 

@@ -1,7 +1,7 @@
 """The `--passed-file` option, with which several runs share out the tests.
 
-CI runs the default tests on the newest Python. Its run on the oldest Python then leaves out those
-that passed, and so covers both the other tiers and whatever the first run had to skip.
+CI runs the default tests on the newest Python. Its run on the Python of `.python-version` then
+leaves out those that passed, and so covers both the other tiers and whatever the first run skipped.
 """
 
 from pathlib import Path

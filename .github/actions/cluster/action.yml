@@ -17,7 +17,7 @@ runs:
       id: own
       shell: bash
       run: |
-        if python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
+        if python3 -c 'import sys; sys.exit(sys.version_info < (3, 14))'; then
           echo python=python3 >>"$GITHUB_OUTPUT"
         fi
     - name: Set up a newer Python for kvctl

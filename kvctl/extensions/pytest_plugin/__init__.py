@@ -276,8 +276,7 @@ def _declared_cluster_fixture(item: pytest.Item) -> str | None:
 def _builtin_definition(item: pytest.Item, fixture: str) -> Callable[..., object] | None:
     """Return kvctl's function for a cluster fixture, or None if the project has replaced it."""
     # A client fixture does not declare its cluster fixture, so the test's definitions may lack it.
-    node: Any = item if pytest.version_tuple >= (8, 1) else item.nodeid
-    for definition in reversed(item.session._fixturemanager.getfixturedefs(fixture, node) or ()):
+    for definition in reversed(item.session._fixturemanager.getfixturedefs(fixture, item) or ()):
         function: Callable[..., object] = definition.func
         if function in CLUSTER_FIXTURES or function.__module__ == __name__:
             return function

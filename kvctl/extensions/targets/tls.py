@@ -34,7 +34,7 @@ def _path(url: StoreUrl, name: str) -> str:
 
 @cache
 def _load_context(authority: str, certificate: str, key: str, *, verifies: bool) -> ssl.SSLContext:
-    # Since Python 3.13, `create_default_context` rejects many private CAs that redis-cli accepts.
+    # `create_default_context` rejects many private CAs that redis-cli accepts.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if not verifies:
         context.check_hostname = False

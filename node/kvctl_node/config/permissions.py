@@ -9,8 +9,8 @@ from pathlib import Path
 def is_missing(path: Path) -> bool:
     """Return True only if the path is known not to exist.
 
-    If a parent directory cannot be entered, `Path.exists` raises an error before Python 3.14, and
-    returns False from then on. This function leaves the error to the code that opens the path.
+    If a parent directory cannot be entered, `Path.exists` returns False. This function leaves
+    that error to the code that opens the path.
     """
     try:
         path.stat()

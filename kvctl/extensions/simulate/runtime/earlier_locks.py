@@ -5,7 +5,6 @@ intercept such a wait, so this module finds the usual places in which programs k
 """
 
 import _thread
-import functools
 import logging
 import queue
 import sys
@@ -36,7 +35,7 @@ _TYPES = {*_WRAPPERS, id(threading.Condition), id(defaultdict)}
 
 
 class _OwnLock:
-    """A descriptor for the `lock` attribute of a class in the standard library.
+    """A descriptor for the `lock` attribute of a log handler.
 
     Each function gets its own lock, as a separate process would.
     """
@@ -126,7 +125,5 @@ def simulated_locks() -> Iterator[None]:
         stack.enter_context(mock.patch.object(queue, "SimpleQueue", _PYTHON_QUEUE))
         for name in "acquire", "__enter__":
             stack.enter_context(wrap(threading.Semaphore, name, acquire_semaphore))
-        # `cached_property` has a lock only before Python 3.12.
-        for owner in logging.Handler, functools.cached_property:
-            stack.enter_context(mock.patch.object(owner, "lock", _OwnLock(), create=True))
+        stack.enter_context(mock.patch.object(logging.Handler, "lock", _OwnLock(), create=True))
         yield

@@ -1,7 +1,6 @@
 """Threads, locks and signals in simulated code."""
 
 import asyncio
-import functools
 import logging
 import os
 import queue
@@ -39,18 +38,13 @@ class Account:
 
 
 class Counter(logging.Handler):
-    """Two ways to make a lost update under a lock of the standard library."""
+    """A log handler that makes a lost update under its lock."""
 
     def emit(self, record):
         with kvctl.connect() as client:
             count = int(client.get("n").value or 0) + 1
             time.sleep(1)
             client.put("n", str(count))
-        return count
-
-    @functools.cached_property
-    def count(self):
-        return self.emit(None)
 
 
 HANDLER = Counter()
@@ -171,12 +165,10 @@ def test_a_lock_can_be_held_across_a_request_but_not_shared_by_functions(name):
         assert type(GLOBAL_LOCK) is type(Account().lock) is type(threading.Lock())
 
 
-@pytest.mark.parametrize(
-    "use",
-    [lambda: HANDLER.handle(logging.makeLogRecord({})), lambda: Counter().count],
-    ids=["log handler", "cached_property"],
-)
-def test_a_lock_of_the_standard_library_is_not_shared_by_functions(use):
+def test_the_lock_of_a_log_handler_is_not_shared_by_functions():
+    def use():
+        HANDLER.handle(logging.makeLogRecord({}))
+
     @kvctl.simulate(runs=1)
     def test(sim):
         sim.run(use, use)
