@@ -63,7 +63,9 @@ def main() -> None:
     gc.disable()
     try:
         from kvctl.cli.app import main as run  # noqa: PLC0415 - may be interrupted
+        from kvctl.terminal.display import use_locale_encoding  # noqa: PLC0415
 
+        use_locale_encoding()
         # Imported objects are never freed, so exclude them from garbage collection.
         gc.freeze()
         gc.enable()

@@ -7,6 +7,7 @@ Rich is always given the width that is found here. On its own, it assumes 80 col
 import codecs
 import io
 import os
+import sys
 from contextlib import suppress
 from typing import TextIO
 
@@ -31,6 +32,26 @@ def layout_width(stream: TextIO, default: int = DEFAULT_COLUMNS) -> int:
 def terminal_width(stream: TextIO) -> int:
     """Return the width of the stream's terminal, or 0 if it is unknown or there is no terminal."""
     return layout_width(stream, default=0) if stream.isatty() else 0
+
+
+def use_locale_encoding() -> None:
+    """Give the standard streams that are terminals the locale's encoding.
+
+    Python's UTF-8 mode, the default from 3.15, ignores the locale, but the terminal does not. The C
+    locale says nothing about the terminal, and `PYTHONIOENCODING` overrides any locale.
+    """
+    terminals = [
+        stream
+        for stream in (sys.stdin, sys.stdout, sys.stderr)
+        if isinstance(stream, io.TextIOWrapper) and stream.isatty()
+    ]
+    if not terminals or os.environ.get("PYTHONIOENCODING", "").partition(":")[0]:
+        return
+    import locale  # noqa: PLC0415 - a command in a pipeline starts faster without it
+
+    if locale.setlocale(locale.LC_CTYPE) not in ("C", "POSIX"):
+        for stream in terminals:
+            stream.reconfigure(encoding=locale.getencoding(), errors=stream.errors)
 
 
 def limited_encoding(stream: TextIO | None) -> str | None:

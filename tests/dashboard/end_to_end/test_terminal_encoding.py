@@ -1,5 +1,7 @@
 """Tests for terminals that do not send or show UTF-8. The lab shares the dashboard's code."""
 
+import shutil
+import subprocess
 import sys
 
 import pytest
@@ -65,6 +67,24 @@ def test_an_ascii_terminal_is_readable_and_can_send_any_byte(tmp_path):
         assert terminal.wait_for_exit() == 0
         assert terminal.output.isascii()
         assert b"\\u" not in terminal.output
+
+
+@pytest.mark.ci
+@pytest.mark.skipif(not shutil.which("localedef"), reason="needs localedef")
+def test_a_latin_1_terminal_keeps_its_encoding_in_utf_8_mode(tmp_path):
+    name = "en_US.ISO-8859-1"
+    define = ["localedef", "-i", "en_US", "-f", "ISO-8859-1", tmp_path / name]
+    if subprocess.run(define, check=False).returncode:
+        pytest.skip("needs the sources of the locales")
+    environment = {"LOCPATH": str(tmp_path), "LC_ALL": name, "PYTHONUTF8": "1"}
+    with Terminal(["lab"], environment={**environment, "KVCTL_HOME": str(tmp_path)}) as terminal:
+        terminal.until(lambda text: "n3" in text)
+        terminal.press(":put tea th\udce9\r")
+        terminal.until(lambda text: text.count("tea") > 1)
+        terminal.press("q")
+        assert terminal.wait_for_exit() == 0
+        assert b"th\xe9" in terminal.output
+        assert "\N{REPLACEMENT CHARACTER}".encode() not in terminal.output
 
 
 @pytest.mark.long
