@@ -120,10 +120,10 @@ class KvctlApp(TerminalApp):
         feed: Feed,
         *,
         clock: Clock,
-        open_engine: Callable[[], Engine] | None = None,
+        open_engine: "Callable[[], Engine] | None" = None,
         read_only: bool = False,
         usage_marker: Path | None = None,
-        open_lookups: Callable[[], Lookups] | None = None,
+        open_lookups: "Callable[[], Lookups] | None" = None,
         recorder: FeedRecorder | None = None,
         ascii: bool = False,
         paints_per_s: int = PAINTS_PER_S,
@@ -219,7 +219,7 @@ class KvctlApp(TerminalApp):
         """Return the page to show at startup."""
         return self.page_class("overview")()
 
-    def create_lookup_runner(self, open_lookups: Callable[[], Lookups] | None) -> LookupRunner:
+    def create_lookup_runner(self, open_lookups: "Callable[[], Lookups] | None") -> LookupRunner:
         """Return the collaborator that fetches page-specific data."""
         return ThreadedLookupRunner(self.monitor, open_lookups)
 
@@ -332,7 +332,7 @@ class KvctlApp(TerminalApp):
 
     async def run_action(
         self,
-        action: str | ActionParseResult,
+        action: "str | ActionParseResult",
         default_namespace: DOMNode | None = None,
         namespaces: Mapping[str, DOMNode] | None = None,
     ) -> bool:

@@ -179,7 +179,7 @@ def _restart_command(options: DashboardOptions, cluster: str) -> str:
     return command_line(words, redact_url(cluster))
 
 
-def _check_cluster(engine: Engine, keyspace: str | None) -> str:
+def _check_cluster(engine: "Engine", keyspace: str | None) -> str:
     """Return the name of the engine's cluster. Raise `StoreError` if it cannot be opened."""
     if keyspace is not None:
         engine.inspect_keyspace(keyspace)
@@ -256,12 +256,12 @@ def create_live_app(name: str, *, keyspace: str | None = None, **options: Any) -
     )
 
 
-def _create_feed(name: str, new_engine: Callable[[], Engine], keyspace: str | None) -> Feed:
+def _create_feed(name: str, new_engine: "Callable[[], Engine]", keyspace: str | None) -> "Feed":
     if Capability.EVENTS in new_engine().capabilities:
         return LiveFeed(name, clock=wall_clock_ms, look_up=partial(_inspect_process, name))
     from kvctl.dashboard.feeds.survey import SurveyFeed  # noqa: PLC0415 - fast startup
 
-    def open_inspecting() -> Engine:
+    def open_inspecting() -> "Engine":
         engine = new_engine()
         engine.inspect_keyspace(keyspace)
         return engine
@@ -269,13 +269,13 @@ def _create_feed(name: str, new_engine: Callable[[], Engine], keyspace: str | No
     return SurveyFeed(open_inspecting, wall_clock_ms)
 
 
-def _inspect_process(cluster: str, node: str) -> ProcessInfo:
+def _inspect_process(cluster: str, node: str) -> "ProcessInfo":
     """Return the state of a node's process as reported by the operating system."""
     return _process_lookup(cluster)(node)
 
 
 @cache
-def _process_lookup(cluster: str) -> ProcessLookup:
+def _process_lookup(cluster: str) -> "ProcessLookup":
     """Return the cluster's process lookup.
 
     It is first needed when a node stops responding, or shortly after the first frame.

@@ -43,7 +43,7 @@ class DashboardInterpreter:
         status: StatusReporter,
         actions: ActionRunner,
         *,
-        engine: Engine | None,
+        engine: "Engine | None",
     ) -> None:
         self._engine = engine
         self._app = app

@@ -48,7 +48,7 @@ class ExitNotice(msgspec.Struct, frozen=True):
 class ExitReport:
     """Delivers the notices of one cluster's dashboards."""
 
-    def __init__(self, out: Output, folder: Path | None) -> None:
+    def __init__(self, out: "Output", folder: Path | None) -> None:
         """`folder` holds the saved notices. It is None if the cluster has no directory."""
         self._out = out
         self._folder = folder

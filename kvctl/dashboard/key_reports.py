@@ -34,7 +34,7 @@ class KeyReport(NamedTuple):
 class HistoryFollower:
     """A reader of all nodes' event logs that keeps the history of one key up to date."""
 
-    def __init__(self, key: str, logs: NodeLogs) -> None:
+    def __init__(self, key: str, logs: "NodeLogs") -> None:
         self.key = key
         self._logs = logs
         self._log = KeyLog(key)

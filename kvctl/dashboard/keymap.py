@@ -117,7 +117,7 @@ BINDINGS: list[BindingType] = [
 ]
 
 
-def is_supported(key: Key, engine: Engine | None) -> bool:
+def is_supported(key: Key, engine: "Engine | None") -> bool:
     """Return False if `engine` lacks the key's feature. The lab and a replay have no engine."""
     if engine is None:
         return key.action not in _NEEDS_ENGINE

@@ -37,7 +37,7 @@ class LookupRunner(Protocol):
 class ThreadedLookupRunner:
     """Runs lookups against a cluster in a worker thread."""
 
-    def __init__(self, monitor: FeedMonitor, open_lookups: Callable[[], Lookups] | None) -> None:
+    def __init__(self, monitor: FeedMonitor, open_lookups: "Callable[[], Lookups] | None") -> None:
         """Create the runner. Without `open_lookups`, no lookups are run."""
         self._monitor = monitor
         self._open_lookups = open_lookups

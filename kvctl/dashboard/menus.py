@@ -36,7 +36,7 @@ class Menus:
         interpreter: CommandInterpreter,
         shortcuts: Shortcuts,
         *,
-        engine: Engine | None,
+        engine: "Engine | None",
         read_only: bool,
     ) -> None:
         self._app = app
@@ -57,7 +57,7 @@ class Menus:
         dialog = MenuDialog(menu._replace(choices=allowed), self._status.shell)
         self._app.push_screen(dialog, self._on_choice)
 
-    async def _on_choice(self, choice: MenuItem | None) -> None:
+    async def _on_choice(self, choice: "MenuItem | None") -> None:
         if choice is None:
             return
         if isinstance(choice.command, str):

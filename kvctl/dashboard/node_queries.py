@@ -51,7 +51,7 @@ class LogLine(NamedTuple):
 class Lookups:
     """Read-only queries against one cluster. Every method may block or raise `StoreError`."""
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: "Engine") -> None:
         self._engine = engine
         self._lines_read: dict[str, int] = {}
         self._stamps: dict[str, str] = {}
@@ -59,10 +59,10 @@ class Lookups:
         self._follower: HistoryFollower | None = None
 
     @cached_property
-    def _logs(self) -> NodeLogs:
+    def _logs(self) -> "NodeLogs":
         return self._engine.logs()
 
-    def _connect(self) -> KeyValueClient:
+    def _connect(self) -> "KeyValueClient":
         """Return a client that faults on client links do not affect, if the engine has them."""
         if not isinstance(self._engine, BuiltinEngine):
             return connect(self._engine)
@@ -85,7 +85,7 @@ class Lookups:
             min(filter(None, expiries), default=None),
         )
 
-    def _with_clocks(self, results: Sequence[GetResult]) -> list[KeyConflict]:
+    def _with_clocks(self, results: "Sequence[GetResult]") -> list[KeyConflict]:
         """Convert scan results, with the clocks that the siblings' coordinators have logged."""
         keys_by_node: defaultdict[str, set[str]] = defaultdict(set)
         for result in results:

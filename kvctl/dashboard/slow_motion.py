@@ -31,7 +31,7 @@ class SlowMotionControl:
         self,
         monitor: FeedMonitor,
         status: StatusReporter,
-        engine: Engine | None,
+        engine: "Engine | None",
         *,
         read_only: bool,
         is_demo: bool,
@@ -74,7 +74,7 @@ class SlowMotionControl:
         except StoreError as error:
             self._status.show_error(error)
 
-    async def _switch_lease(self, engine: Engine, *, may_end: bool) -> None:
+    async def _switch_lease(self, engine: "Engine", *, may_end: bool) -> None:
         from kvctl.cluster import slow_motion  # noqa: PLC0415 - fast startup, and not in a browser
 
         directory = _directory(engine)
@@ -114,7 +114,7 @@ class SlowMotionControl:
             lease.release()
 
 
-def _directory(engine: Engine) -> ClusterDirectory:
+def _directory(engine: "Engine") -> "ClusterDirectory":
     """Return the directory of the engine's cluster. Raises `StoreError` if there is none."""
     from kvctl.cluster.engine import BuiltinEngine  # noqa: PLC0415 - not in a browser
 

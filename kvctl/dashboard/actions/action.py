@@ -104,7 +104,7 @@ class Action(NamedTuple):
     """The start of a command that plans the same change with another capacity, or ""."""
 
 
-def nodes_report_progress(engine: Engine) -> bool:
+def nodes_report_progress(engine: "Engine") -> bool:
     """Return True if the nodes finish long operations by themselves, and the pages show that.
 
     An action then only starts the operation. Otherwise it returns a `Task` that waits for the end.

@@ -79,7 +79,7 @@ class ClusterCommand(NamedTuple):
     def usage(self) -> str:
         return self.syntaxes[0].usage
 
-    def help_rows(self, engine: Engine | None) -> list[tuple[str, str]]:
+    def help_rows(self, engine: "Engine | None") -> list[tuple[str, str]]:
         return [
             (syntax.usage, syntax.summary)
             for syntax in self.syntaxes
@@ -104,7 +104,7 @@ class ViewCommand(NamedTuple):
     needs: Capability | None = None
     """The capability without which the display lacks what `summary` promises."""
 
-    def help_rows(self, engine: Engine | None) -> list[tuple[str, str]]:
+    def help_rows(self, engine: "Engine | None") -> list[tuple[str, str]]:
         is_supported = engine is None or self.needs is None or self.needs in engine.capabilities
         return [(self.usage, self.summary)] if is_supported else []
 
@@ -172,7 +172,7 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
     if name in START_COMMANDS:
         options["wait"] = False
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         if name == "stop":
             from kvctl.processes.discovery import GRACE_S  # noqa: PLC0415 - not in a browser
 
@@ -249,7 +249,7 @@ def _quorum_action(
     if changes.keys() & {"r", "w"} and (note := ignored_quorums_note(level)):
         message += f"; {note}"
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         before = asdict(engine.config.quorum)  # The view may lag behind a command in a shell.
         for name, value in (expected or {}).items():
             if before[name] != value:
@@ -297,7 +297,7 @@ def _hints_action(verb: str, *, can_undo: bool) -> Action:
     There is nothing to undo if the queues were already in that state.
     """
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         engine.hold_hints(verb == "hold")
         past_tense, inverse = ("paused", "release") if verb == "hold" else ("resumed", "hold")
         undo = _hints_action(inverse, can_undo=False) if can_undo else None
@@ -315,7 +315,7 @@ def _handoff(view: ClusterView, line: CommandLine) -> Action:
         if queue.is_blocked and (queue.holder in holders or not holders)
     )
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         count = engine.deliver_hints(*holders, timeout_s=0).total
         note = f"; blocked: {'; '.join(obstacles)}" if obstacles else ""
         return ActionResult(f"started handoff ({pluralize(count, 'hint')} pending){note}")
@@ -529,7 +529,7 @@ _READING_COMMANDS = ("get", "doctor", "where")
 """The cluster commands that a read-only dashboard runs."""
 
 
-def usages(engine: Engine | None = None, *, read_only: bool = False) -> list[tuple[str, str]]:
+def usages(engine: "Engine | None" = None, *, read_only: bool = False) -> list[tuple[str, str]]:
     """Return the usage line and summary of each command that `engine` supports, or of all."""
     return [
         row

@@ -122,7 +122,7 @@ class EngineActionRunner:
         status: StatusReporter,
         *,
         repaint: Callable[[], None],
-        open_engine: Callable[[], Engine],
+        open_engine: "Callable[[], Engine]",
         read_only: bool,
         usage_marker: Path | None,
     ) -> None:

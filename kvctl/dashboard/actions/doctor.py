@@ -23,7 +23,7 @@ LOCK_WAIT_S = 5.0
 def doctor() -> Action:
     """Build an action that diagnoses the cluster on display, and fixes nothing."""
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         from kvctl.cluster.doctor import diagnose_cluster  # noqa: PLC0415 - not in a browser
 
         engine.require(Capability.NODE_CONTROL, ("doctor",))
@@ -35,7 +35,7 @@ def doctor() -> Action:
     return Action(("doctor",), perform, is_read_only=True)
 
 
-def finding_lines(findings: Sequence[DoctorFinding], shell: ShellCommands) -> list[Text]:
+def finding_lines(findings: "Sequence[DoctorFinding]", shell: ShellCommands) -> list[Text]:
     """Describe each finding and its remedy, starting with those that need action."""
     lines = []
     for finding in sorted(findings, key=lambda finding: finding.informational):

@@ -34,7 +34,7 @@ def choose_coordinators(view: ClusterView, key: str) -> tuple[str | None, str | 
 def create_conflict(view: ClusterView) -> Action:
     """Build an action that writes a key, then updates it twice with the same causal context."""
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         engine.require(Capability.SIBLINGS)
         with connect(engine) as client:
             for number in count(1):
@@ -56,7 +56,7 @@ def create_conflict(view: ClusterView) -> Action:
 
 
 def _delete_example(key: str) -> Action:
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         with connect(engine) as client:
             current = client.get(key)
             if current.type != "value" or {item.value for item in current.siblings} != {*UPDATES}:

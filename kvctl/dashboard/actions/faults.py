@@ -22,7 +22,7 @@ def _fault_action(
     line: CommandLine,
     args: Sequence[str],
     selector: LinkSelector,
-    effect: FaultOptions | None = None,
+    effect: "FaultOptions | None" = None,
 ) -> Action:
     """Build the action that injects a fault. The default effect is a cut."""
     from kvctl.engine.faults import FaultOptions, new_fault  # noqa: PLC0415 - fast startup
@@ -36,7 +36,7 @@ def _fault_action(
     if hosts:
         summary = f"{format_names(hosts)}: {format_effect(fault)}"
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         fault_id = engine.inject_fault(selector, options)
         return ActionResult(
             f"{summary} (fault {fault_id})",
@@ -83,7 +83,7 @@ def disk(view: ClusterView, line: CommandLine) -> Action:
 
 
 def reveal() -> Action:
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         hidden = sum(fault.hidden is True for fault in engine.faults())
         engine.reveal_faults()
         if not hidden:
@@ -97,7 +97,7 @@ def reveal() -> Action:
 
 
 def heal(fault_id: str) -> Action:
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         healed = engine.heal(fault_id)
         if not healed:
             return ActionResult("no active faults to heal")

@@ -49,7 +49,7 @@ def write_key(line: CommandLine, value: str | None) -> Action:
     options = _given_options(line, DELETE if value is None else PUT)
     content = None if value is None else value.encode("utf-8", "surrogateescape")
 
-    def request(client: KeyValueClient) -> ActionResult:
+    def request(client: "KeyValueClient") -> ActionResult:
         if value is None and not line.has_literal_arguments:
             reject_absent_patterns(client, [key], line.values["via"])
         result = write(client, key, content, **options)
@@ -66,7 +66,7 @@ def increment_key(line: CommandLine) -> Action:
     key, amount = fsdecode(line.values["key"]), line.values["amount"]
     by = choose_amount(amount, line.values["by"])
 
-    def request(client: KeyValueClient) -> ActionResult:
+    def request(client: "KeyValueClient") -> ActionResult:
         result = client.increment(key, by, **_given_options(line, INCREMENT))
         return ActionResult(
             f"incr {abbreviate(key)}: total {result.total}, {_describe_write(result)}",
@@ -81,7 +81,7 @@ def update_set(line: CommandLine) -> Action:
     key, elements = fsdecode(line.values["key"]), line.values["elements"]
     adds = line.path == "set add"
 
-    def request(client: KeyValueClient) -> ActionResult:
+    def request(client: "KeyValueClient") -> ActionResult:
         update = client.set_add if adds else client.set_remove
         result = update(key, *elements, **_given_options(line, SET_ADD if adds else SET_REMOVE))
         change = f"{pluralize(result.changed, 'element')} {'added' if adds else 'removed'}"
@@ -93,7 +93,7 @@ def update_set(line: CommandLine) -> Action:
     return _request_action(line.words([key, *map(fsdecode, elements)]), request)
 
 
-def _describe_write(result: PutResult) -> str:
+def _describe_write(result: "PutResult") -> str:
     if not result.acked:  # the engine does not report which replicas responded
         return f"acknowledged through coordinator {result.coordinator}"
     hints = [f"{holder} stored a hint for {primary}" for holder, primary in result.hinted.items()]
@@ -104,14 +104,14 @@ def _describe_write(result: PutResult) -> str:
     return f"{message}; {', '.join(hints)}" if hints else message
 
 
-def _describe_failover(result: GetResult | PutResult) -> str:
+def _describe_failover(result: "GetResult | PutResult") -> str:
     return f" (failed over to data center {result.failover_dc})" if result.failover_dc else ""
 
 
 def read_key(line: CommandLine, key: str) -> Action:
     """Build an action that shows the value of `key`."""
 
-    def request(client: KeyValueClient) -> ActionResult:
+    def request(client: "KeyValueClient") -> ActionResult:
         name_stale_option(client, "--allow-stale")
         with stale_reads_default(client, None):
             result = client.get(key, **_given_options(line, GET))
@@ -130,16 +130,16 @@ def read_key(line: CommandLine, key: str) -> Action:
     return _request_action(line.words([key]), request)._replace(is_read_only=True)
 
 
-def _format_version(version: Version) -> str:
+def _format_version(version: "Version") -> str:
     elements = version.elements
     value = version.value if elements is None else b"{%b}" % b", ".join(elements)
     return (value or b"").decode("utf-8", "backslashreplace")
 
 
 def _request_action(
-    words: tuple[str, ...], request: Callable[[KeyValueClient], ActionResult]
+    words: tuple[str, ...], request: "Callable[[KeyValueClient], ActionResult]"
 ) -> Action:
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         with engine.connect(timeout_s=REQUEST_TIMEOUT_S) as client:
             return request(client)
 

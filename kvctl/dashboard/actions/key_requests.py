@@ -41,18 +41,18 @@ class ChangedMeanwhileError(KvctlError):
     kind = "changed"
 
 
-def connect(engine: Engine) -> KeyValueClient:
+def connect(engine: "Engine") -> "KeyValueClient":
     """Return a new client with a short timeout."""
     return engine.connect(timeout_s=REQUEST_TIMEOUT_S)
 
 
 def write(
-    client: KeyValueClient,
+    client: "KeyValueClient",
     key: str,
     value: bytes | None,
     expires_ms: int | None = None,
     **options: Any,
-) -> PutResult:
+) -> "PutResult":
     """Write `value` to `key`, or delete the key if `value` is None."""
     if expires_ms is not None:
         options["expires_ms"] = expires_ms
@@ -60,7 +60,7 @@ def write(
 
 
 def resolve_siblings(
-    engine: Engine,
+    engine: "Engine",
     key: str,
     expected: Sequence[Dot],
     merge: MergeFunction,
@@ -93,7 +93,7 @@ def resolve_siblings(
     return Resolution(result, tuple(values.values()), tuple(expiries.values()))
 
 
-def restore_siblings(engine: Engine, key: str, resolution: Resolution) -> None:
+def restore_siblings(engine: "Engine", key: str, resolution: Resolution) -> None:
     """Undo a resolution by writing the replaced values back as concurrent versions.
 
     Only the last write replaces the resolved value, so the key always has a value. Raise

@@ -79,7 +79,7 @@ def decommission(node: str) -> Action:
         )
     )
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         try:
             return plan.perform(engine)
         except UnavailableError as error:
@@ -126,7 +126,7 @@ def _plan(rebalance: _Rebalance) -> Action:
     def words(*step: str) -> tuple[str, ...]:
         return command_arguments(rebalance.command, rebalance.nodes, [*rebalance.options, *step])
 
-    def commit(version: str, engine: Engine) -> ActionResult:
+    def commit(version: str, engine: "Engine") -> ActionResult:
         members = engine.members()
         request = rebalance.request(members.config)
         begun = members.begin(request, version=version, timeout_s=WAIT_TIMEOUT_S)
@@ -137,7 +137,7 @@ def _plan(rebalance: _Rebalance) -> Action:
             task=None if nodes_report_progress(engine) else _follow(request, begun),
         )
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         members = engine.members()
         request = rebalance.request(members.config)
         plan = members.plan(request)
@@ -156,11 +156,11 @@ def _plan(rebalance: _Rebalance) -> Action:
     return Action(words("--plan"), perform)
 
 
-def _follow(change: MembershipChange, begun: PlanAnswer) -> Task:
+def _follow(change: "MembershipChange", begun: PlanAnswer) -> Task:
     """Return a task that reports the progress of a change, which does not depend on the task."""
     nodes = ", ".join(change.leaving or [spec.name for spec in change.joining])
 
-    def run(engine: Engine, on_progress: OnProgress) -> str:
+    def run(engine: "Engine", on_progress: OnProgress) -> str:
         for document in engine.members().follow(change, begun, timeout_s=_FOLLOW_TIMEOUT_S):
             on_progress("; ".join(entry.why for entry in document.blocked_by))
         return f"{'decommissioned' if change.leaving else 'added'} {nodes}"
@@ -180,7 +180,7 @@ def wipe(node: str) -> Action:
     """
     wiped = ActionResult(f"wiped {node}", irreversible_reason="wiped data is permanently deleted")
 
-    def run(engine: Engine, _: OnProgress) -> str:
+    def run(engine: "Engine", _: OnProgress) -> str:
         engine.wipe(node)
         return wiped.message
 
@@ -192,17 +192,17 @@ def wipe(node: str) -> Action:
         quit_hint=f"run `kvctl start {node}` to finish any rebuild",
     )
 
-    def perform(engine: Engine, *, force: bool) -> ActionResult:
+    def perform(engine: "Engine", *, force: bool) -> ActionResult:
         if not nodes_report_progress(engine):
             return wiped._replace(message=f"wiping {node}", task=task)
         engine.wipe(node, wait=False, force=force)
         return wiped
 
-    def action(then: Callable[[Engine], ActionResult], preview: str, *options: str) -> Action:
+    def action(then: "Callable[[Engine], ActionResult]", preview: str, *options: str) -> Action:
         words = command_arguments("wipe", [node], options)
         return Action(words, then, frozenset({node}), preview=(preview,), confirmation_text=node)
 
-    def check(engine: Engine) -> ActionResult:
+    def check(engine: "Engine") -> ActionResult:
         if not engine.has_last_copies(node):
             return perform(engine, force=False)
         warning = f"Wiping {node} may erase the last copy of some data, which cannot be rebuilt."
@@ -227,7 +227,7 @@ def _describe_plan(plan: PlanAnswer) -> tuple[str, ...]:
     return (moves, "Ring ownership before and after:", *shares)
 
 
-def _describe_limits(config: ClusterConfig, change: MembershipChange) -> list[str]:
+def _describe_limits(config: "ClusterConfig", change: "MembershipChange") -> list[str]:
     """Explain each share that will not be proportional to a capacity that the user has chosen."""
     if not change.capacities and all(spec.capacity == 1 for spec in change.joining):
         return []

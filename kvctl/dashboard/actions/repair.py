@@ -27,7 +27,7 @@ def compare(one: str, other: str) -> Action:
     pair = f"{one} and {other}"
     started = ActionResult(f"started comparing the Merkle trees of {pair}")
 
-    def run(engine: Engine, _: OnProgress) -> str:
+    def run(engine: "Engine", _: OnProgress) -> str:
         row = engine.compare(one, other, None, timeout_s=COMPARISON_TIMEOUT_S)
         if row is None:
             return f"{pair} have no token ranges in common"
@@ -37,7 +37,7 @@ def compare(one: str, other: str) -> Action:
         leaves = "leaf" if row.leaves_differing == 1 else "leaves"
         return f"{pair} differ in {row.leaves_differing:,} Merkle tree {leaves}"
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         if not nodes_report_progress(engine):
             return started._replace(task=Task(f"comparing {pair}", run, group=_GROUP))
         engine.begin_comparison(one, other)
@@ -54,8 +54,8 @@ def repair(names: Sequence[str]) -> Action:
     nodes = ", ".join(names) or "all nodes"
     started = ActionResult(f"started anti-entropy repair of {nodes}")
 
-    def run(engine: Engine, on_progress: OnProgress) -> str:
-        def show(rows: Rows) -> None:
+    def run(engine: "Engine", on_progress: OnProgress) -> str:
+        def show(rows: "Rows") -> None:
             on_progress(next((row.level for row in rows.values() if not row.finished), ""))
 
         _check_completed(engine.repair(*names, dc="", timeout_s=None, on_progress=show), "repair")
@@ -69,7 +69,7 @@ def repair(names: Sequence[str]) -> Action:
         quit_hint=f"run `{' '.join(('kvctl repair', *names))}` to repeat it",
     )
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         if not nodes_report_progress(engine):
             return started._replace(task=task)
         engine.begin_repair(*names)
@@ -78,7 +78,7 @@ def repair(names: Sequence[str]) -> Action:
     return Action(command_arguments("repair", names), perform)
 
 
-def _check_completed(rows: Iterable[ComparisonRow], what: str) -> None:
+def _check_completed(rows: "Iterable[ComparisonRow]", what: str) -> None:
     for row in rows:
         if row.state == "interrupted":
             raise KvctlError(f"the {what} was interrupted: {row.reason}")

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 def reset() -> Action:
     """Build an action that heals all faults, starts all nodes, and waits until they are ready."""
 
-    def run(engine: Engine, _: OnProgress) -> str:
+    def run(engine: "Engine", _: OnProgress) -> str:
         from kvctl.engine.restore_health import recover  # noqa: PLC0415 - fast startup
 
         report = recover(engine, timeout_s=WAIT_TIMEOUT_S)

@@ -124,7 +124,7 @@ def _batch(actions: Sequence[Action], verb: str, preview: Sequence[str] = ()) ->
     A failure stops the batch, and the actions that already completed can still be undone.
     """
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         results: list[ActionResult] = []
         problem, changed = "", 0
         for action in actions:
@@ -164,10 +164,10 @@ def _resolution_action(
     dots = [version.dot for version in conflict.versions]
     key = abbreviate(conflict.key)
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         resolution = resolve_siblings(engine, conflict.key, dots, choose, picked)
 
-        def undo(engine: Engine) -> ActionResult:
+        def undo(engine: "Engine") -> ActionResult:
             restore_siblings(engine, conflict.key, resolution)
             return ActionResult(f"restored {len(resolution.replaced)} siblings of {key}")
 

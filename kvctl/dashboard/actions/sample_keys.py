@@ -27,7 +27,7 @@ def has_few_keys(view: ClusterView) -> bool:
 def add_sample_keys() -> Action:
     """Build an action that writes those of `SAMPLE_KEYS` that do not exist."""
 
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         added: list[str] = []
         with connect(engine) as client:
             for key in SAMPLE_KEYS:
@@ -60,7 +60,7 @@ def _partial_result(added: list[str], uncertain: list[str], error: StoreError) -
 
 
 def _delete_samples(keys: Sequence[str]) -> Action:
-    def perform(engine: Engine) -> ActionResult:
+    def perform(engine: "Engine") -> ActionResult:
         deleted = changed = 0
         with connect(engine) as client:
             for key in keys:

@@ -84,7 +84,7 @@ class Shortcuts:
         """Make a heal point to the command that ends an outage, since healing starts no nodes."""
         hint = recovery_hint(self._monitor.view)
 
-        def perform(engine: Engine) -> ActionResult:
+        def perform(engine: "Engine") -> ActionResult:
             return heal.perform(engine)._replace(hint=hint)
 
         return heal._replace(perform=perform) if hint else heal

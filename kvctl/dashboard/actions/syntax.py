@@ -61,7 +61,7 @@ class Syntax(NamedTuple):
         assert isinstance(command, Command)
         return command
 
-    def is_supported(self, engine: Engine | None) -> bool:
+    def is_supported(self, engine: "Engine | None") -> bool:
         """Return False if `engine` lacks the capability that the dashboard needs for this."""
         needs = self.definition.needs
         if needs is Capability.SETTINGS:  # The dashboard changes only the quorums.
@@ -128,7 +128,7 @@ def parse_line(words: Sequence[str], syntaxes: Collection[Syntax], cluster: str)
     return CommandLine(command.path, values, tuple(options), bool(given.get(AFTER_OPTIONS)))
 
 
-def check_capabilities(engine: Engine, words: Sequence[str]) -> Command:
+def check_capabilities(engine: "Engine", words: Sequence[str]) -> Command:
     """Return a command's definition, or raise `UnsupportedError` if the engine cannot run it.
 
     `words` is a valid command line, or just the name of a command.

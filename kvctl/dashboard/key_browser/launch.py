@@ -27,7 +27,7 @@ class BrowserLauncher:
         monitor: FeedMonitor,
         status: StatusReporter,
         key_opener: KeyOpener,
-        open_engine: Callable[[], Engine] | None,
+        open_engine: "Callable[[], Engine] | None",
         *,
         read_only: bool,
     ) -> None:
@@ -38,7 +38,7 @@ class BrowserLauncher:
         self._open_engine = open_engine
         self._read_only = read_only
 
-    def open(self, position: BrowserPosition | None = None) -> None:
+    def open(self, position: "BrowserPosition | None" = None) -> None:
         """Show the key browser, or explain that there is no cluster to browse."""
         if self._open_engine is None:
             self._status.show("the key browser requires a live cluster", DIM)
@@ -55,6 +55,6 @@ class BrowserLauncher:
         )
         self._app.push_screen(browser, self._inspect)
 
-    def _inspect(self, position: BrowserPosition | None) -> None:
+    def _inspect(self, position: "BrowserPosition | None") -> None:
         if position is not None:
             self._key_opener.inspect(position.key, on_return=partial(self.open, position))

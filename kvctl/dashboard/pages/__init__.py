@@ -41,12 +41,12 @@ _SURVEYED = ("overview", "nodes", "hints", "merkle", "load")
 """The pages that `survey` replaces for an engine without events."""
 
 
-def is_available(name: str, engine: Engine | None) -> bool:
+def is_available(name: str, engine: "Engine | None") -> bool:
     """Return False if the page would only say that `engine` does not support it."""
     return engine is None or name not in _NEEDS or _NEEDS[name] in engine.capabilities
 
 
-def page_class(name: str, engine: Engine | None = None) -> type[Page]:
+def page_class(name: str, engine: "Engine | None" = None) -> "type[Page]":
     """Import and return the class of the page called `name`.
 
     If `engine` lacks a capability that the page needs, return the page's variant for surveys, or

@@ -59,7 +59,7 @@ class PageHost(Protocol):
     def submit_command(self, *words: str) -> None:
         """Resolve a command such as `kill n2` and submit its action."""
 
-    def submit_action(self, action: Action) -> None:
+    def submit_action(self, action: "Action") -> None:
         """Run an action, asking for confirmation first if needed."""
 
     def request_lookup(self) -> None:
@@ -152,7 +152,7 @@ class Page(Container):
     def receive_lookup(self, result: object) -> None:
         """Handle the result of `lookup`. If it is an observation, the view already includes it."""
 
-    def on_lookup_failed(self, error: StoreError) -> None:
+    def on_lookup_failed(self, error: "StoreError") -> None:
         """Report that the last `lookup` failed, unless the user has moved to another page."""
         if self.host.page is self:
             self.host.show_status(error.message, BAD, error._advice)
@@ -170,7 +170,7 @@ class Page(Container):
     def reset_lookups(self) -> None:
         """Discard cached lookup results, because the dashboard shows a different cluster."""
 
-    def on_refused(self, action: Action) -> None:
+    def on_refused(self, action: "Action") -> None:
         """Handle an action that failed or only partly completed."""
 
     def on_fixed_table_cursor_moved(self) -> None:
@@ -259,7 +259,7 @@ class Page(Container):
         """Whether left and right go to the page even in a replay or the lab."""
         return False
 
-    def menu(self, context: RenderContext) -> Menu | None:
+    def menu(self, context: RenderContext) -> "Menu | None":
         """Return the context menu for the item under the cursor, or None if there is no item."""
         return node_menu(context, self.cursor_node)
 
@@ -270,7 +270,7 @@ class Page(Container):
     def show_pair(self, first: str, second: str) -> None:
         """Select a pair of nodes, if the page lists pairs."""
 
-    def explanations(self, context: RenderContext) -> Iterable[Explanation | None]:
+    def explanations(self, context: RenderContext) -> "Iterable[Explanation | None]":
         """Yield the explanations that the help shows for the page's current contents.
 
         By default, these cover version skew and node outages, starting with the selected node.

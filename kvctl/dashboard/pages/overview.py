@@ -131,13 +131,13 @@ class OverviewPage(Page):
         gossip = self.query_one("#gossip", FixedTable)
         return gossip if gossip.has_focus else self.query_one("#nodes", FixedTable)
 
-    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
+    def explanations(self, context: RenderContext) -> "Iterator[Explanation | None]":
         """Explain node outages, followed by the guarantees of the quorum settings."""
         outages = [item for item in super().explanations(context) if item is not None]
         yield from outages[:OUTAGES_EXPLAINED_MAX]
         yield explain_quorum(context.view.quorum)
 
-    def menu(self, context: RenderContext) -> Menu | None:
+    def menu(self, context: RenderContext) -> "Menu | None":
         """Return the menu for the selected request or node, depending on the focus."""
         if not self.query_one("#operations").has_focus:
             return super().menu(context)
@@ -155,7 +155,7 @@ class OverviewPage(Page):
         operation = self._selected_request(self.host.view)
         return self.located_key if operation is None else operation.key
 
-    def _selected_request(self, view: ClusterView) -> OperationObservation | None:
+    def _selected_request(self, view: ClusterView) -> "OperationObservation | None":
         table = self.screen.focused
         if not (isinstance(table, FixedTable) and table.id == REQUESTS):
             return None
@@ -209,7 +209,7 @@ class OverviewPage(Page):
         self.query_one(ConflictSummary).failure = ""
         self.revision += 1
 
-    def on_lookup_failed(self, error: StoreError) -> None:
+    def on_lookup_failed(self, error: "StoreError") -> None:
         """Show the failure in the summary, because the user did not ask for the scan."""
         self.query_one(ConflictSummary).failure = error.message
         self.revision += 1

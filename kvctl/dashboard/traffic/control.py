@@ -61,7 +61,7 @@ _MARKS = {
 class TrafficRun:
     """The clients of one run of background traffic, each in its own thread."""
 
-    def __init__(self, open_engine: Callable[[], Engine], log_path: Path | None = None) -> None:
+    def __init__(self, open_engine: "Callable[[], Engine]", log_path: "Path | None" = None) -> None:
         """Create a run, which publishes its requests in the client load log at `log_path`."""
         self.publisher = None if log_path is None else LoadPublisher(log_path, "T")
         self.meter = TrafficMeter()
@@ -151,7 +151,7 @@ class TrafficControl:
         app: App[None],
         monitor: FeedMonitor,
         status: StatusReporter,
-        open_engine: Callable[[], Engine] | None,
+        open_engine: "Callable[[], Engine] | None",
     ) -> None:
         """Create the control. Without `open_engine`, the traffic cannot be started."""
         self._app = app

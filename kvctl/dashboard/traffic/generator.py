@@ -70,7 +70,7 @@ class TrafficGenerator:
     """
 
     def __init__(
-        self, open_engine: Callable[[], Engine], meter: TrafficMeter, prefix: str, side: str = ""
+        self, open_engine: "Callable[[], Engine]", meter: TrafficMeter, prefix: str, side: str = ""
     ) -> None:
         """Create the main client, or the client for one `side` of a network partition."""
         self.tally: Tally | None = None
@@ -128,7 +128,7 @@ class TrafficGenerator:
         except StoreError as error:
             self.error = error
 
-    def _send_requests(self, engine: Engine, client: KeyValueClient) -> None:
+    def _send_requests(self, engine: "Engine", client: "KeyValueClient") -> None:
         has_contexts = Capability.SIBLINGS in engine.capabilities
         numbers = count()
         while not self._stopping.wait(REQUEST_INTERVAL_S):
@@ -150,7 +150,7 @@ class TrafficGenerator:
                 send = partial(self._write, client, key, value, via, has_contexts)
             tally.record(operation, self._meter.measure(operation, send))
 
-    def _update_shared_keys(self, engine: Engine, client: KeyValueClient, tally: Tally) -> None:
+    def _update_shared_keys(self, engine: "Engine", client: "KeyValueClient", tally: Tally) -> None:
         """Update the shared keys that are due, until one fails. That one is retried last."""
         due = tally.shared_keys_due
         while due and self.tally is tally and not self.is_stopping:
@@ -162,7 +162,7 @@ class TrafficGenerator:
             due.popleft()
 
     def _update_shared_key(
-        self, engine: Engine, client: KeyValueClient, key: bytes, nodes: Sequence[str]
+        self, engine: "Engine", client: "KeyValueClient", key: bytes, nodes: Sequence[str]
     ) -> Outcome:
         """Read a key through one of `nodes`, and replace the value read.
 
@@ -190,7 +190,12 @@ class TrafficGenerator:
         return Outcome.OK
 
     def _write(
-        self, client: KeyValueClient, key: bytes, value: bytes, via: str | None, has_contexts: bool
+        self,
+        client: "KeyValueClient",
+        key: bytes,
+        value: bytes,
+        via: str | None,
+        has_contexts: bool,
     ) -> Outcome:
         try:
             written = client.put(key, value, context=self._contexts.get(key), via=via)
@@ -203,7 +208,7 @@ class TrafficGenerator:
         self._contexts[key] = written.context if has_contexts and written.revision is None else None
         return Outcome.OK
 
-    def _read(self, client: KeyValueClient, key: bytes, via: str | None) -> Outcome:
+    def _read(self, client: "KeyValueClient", key: bytes, via: str | None) -> Outcome:
         try:
             with stale_reads_default(client, None):
                 result = client.get(key, via=via)
@@ -215,7 +220,7 @@ class TrafficGenerator:
             self._uncertain.add(key)
         return Outcome.OK
 
-    def _clean_up(self, engine: Engine, client: KeyValueClient) -> None:
+    def _clean_up(self, engine: "Engine", client: "KeyValueClient") -> None:
         while not self._is_abandoned:
             is_last = self._last_attempt.is_set()
             for key in sorted(self._contexts, key=self._uncertain.__contains__):
@@ -226,7 +231,7 @@ class TrafficGenerator:
             self._last_attempt.wait(CLEANUP_RETRY_S)
         self._contexts.clear()
 
-    def _delete(self, engine: Engine, client: KeyValueClient, key: bytes) -> None:
+    def _delete(self, engine: "Engine", client: "KeyValueClient", key: bytes) -> None:
         deleted = client.delete(key, context=self._contexts[key])
         has_siblings = Capability.SIBLINGS in engine.capabilities and deleted.revision is None
         if has_siblings and (key in self._uncertain or key in self._shared):
