@@ -27,7 +27,8 @@ Internal modules, in the order in which a request passes through them:
 
 * `request_builder`: encodes the options and builds the request. `arguments` validates its key,
   value and numbers.
-* `request`: tracks a request's attempts. `outcome` derives its outcome from them.
+* `request`: a request's state and timing. `attempts` is its history, from which `outcome` derives
+  its outcome.
 * `request_loop`: runs the turns in which `dispatch` routes requests, `replies` completes or retries
   them, and `timeouts` expires them. `write_fences` holds a write back while a canceled one could
   still replace it, and `read_window` limits the bytes of reads in flight. `adaptive_window` fits

@@ -53,7 +53,7 @@ class Detours:
 
     def _must_pin(self, pending: Pending) -> bool:
         return pending.writes and (
-            bool(self._slow_nodes or pending.route) or pending.key in self._pinned
+            bool(self._slow_nodes or pending.attempts.route) or pending.key in self._pinned
         )
 
     def is_slow(self, node: str) -> bool:
@@ -64,7 +64,7 @@ class Detours:
         """Return the node that has another redirected write of the key, if `pending` is a write."""
         if pending.writes:
             for other in reversed(self._pinned.get(pending.key, {})):
-                if other.route and other.node and not other.done:
+                if other.attempts.route and other.node and not other.done:
                     return other.node
         return None
 

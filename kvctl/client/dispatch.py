@@ -22,6 +22,7 @@ from typing import cast
 
 from msgspec.structs import replace
 
+from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.clock import ClientClock
 from kvctl.client.connection import Connection, ConnectionGroup
 from kvctl.client.environment import Environment
@@ -102,9 +103,10 @@ class Dispatcher:
 
     def _assign(self, pending: Pending, now: float, chosen: Connection | None = None) -> None:
         """Queue the request on `chosen` or the best connection, or handle the lack of one."""
-        if pending.unanswered_by and pending.is_update:
+        attempts = pending.attempts
+        if pending.is_update and attempts.unanswered:
             reason = (
-                f"the connection to {pending.unanswered_by} closed before the response arrived; "
+                f"the connection to {attempts.unanswered[0]} closed before the response arrived; "
                 "the update may have been applied"
             )
             self._fail(pending, lost_response_error(pending, reason), now)
@@ -117,14 +119,14 @@ class Dispatcher:
             self._on_no_node(pending, now)
             return
         pending.node = connection.name
-        if connection.name in pending.redirected_by:  # No better node is left.
+        if connection.name in attempts.redirected:  # No better node is left.
             pending.forbid_redirects()
-        if self.router.detours.is_active or pending.route:
+        if self.router.detours.is_active or attempts.route:
             self.router.detours.pin(pending)
         if pending.quorum_before:
             pending.restore_quorum()
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
-        if pending.redirected_by and pending.attempt_ends - now < self._full_attempt_s:
+        if attempts.redirected and pending.attempt_ends - now < self._full_attempt_s:
             # Slow redirects have used up the time for a retry. An attempt that is too short for
             # the replicas would only make the outcome of a write unknown.
             pending.begin_last_attempt(now, self.clock)
@@ -139,7 +141,7 @@ class Dispatcher:
         """
         if pending.writes and not pending.awaits_restart:
             pending.awaits_restart = self.router.has_stopping_node(pending)
-        worth_waiting = pending.writes and (pending.unanswered_by or pending.awaits_restart)
+        worth_waiting = pending.writes and (pending.attempts.unanswered or pending.awaits_restart)
         if not worth_waiting or pending.refusal is not None:
             self._give_up(pending, self._unanswered_error(pending, sent=False), now)
 
@@ -177,7 +179,7 @@ class Dispatcher:
                 pending.node, pending.retry_at = None, now + 2 * RECONNECT_AFTER_S
                 continue
             if pending.request.id not in unsent_ids:
-                pending.abandon_attempt()
+                pending.abandon_attempt(AttemptOutcome.DISCONNECTED)
                 may_still_apply = pending.may_forward or failure in ("", RESET)
                 if pending.is_ordered and may_still_apply:
                     pending.node, pending.retry_at = None, pending.attempt_ends
@@ -202,7 +204,7 @@ class Dispatcher:
     def _admit_reads(self, now: float) -> None:
         """Queue the waiting reads that fit in the window, each for the least busy replica."""
         while (pending := self._reads.admit_next()) is not None:
-            is_free = pending.via is None and not pending.avoided
+            is_free = pending.via is None and not pending.attempts.avoided
             replica = self.router.choose_fast(pending, pending.request.id) if is_free else None
             self._assign(pending, now, replica)
 

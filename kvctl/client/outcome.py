@@ -83,7 +83,7 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     if failed.sufficient_w:
         hint = JoinedHints(hint, fast_write_advice(failed.sufficient_w))
     error = failure_error(failed, hint, writes=pending.writes)
-    if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
+    if pending.writes and pending.attempts.unanswered and not isinstance(error, IndeterminateError):
         return IndeterminateError(
             "an earlier attempt got no response and may have been applied; "
             f"the retry failed: {failed.message}",
@@ -127,7 +127,7 @@ def no_response_error(pending: Pending, sent: bool, details: str) -> StoreError:
 
     `sent` is whether the current attempt was sent. `details` describes the state of each node.
     """
-    sent = sent or bool(pending.unanswered_by)
+    sent = sent or bool(pending.attempts.unanswered)
     if pending.writes and sent:
         return IndeterminateError(
             f"no response before the timeout; the write may have been applied ({details})",

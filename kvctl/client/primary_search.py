@@ -26,6 +26,7 @@ from functools import partial
 from math import inf
 from typing import NamedTuple, Protocol
 
+from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.request import Pending
 from kvctl.client.routing import Router
 from kvctl.client.topology_refresh import TopologyRefresher
@@ -96,11 +97,11 @@ class PrimarySearch:
         assert pending.node is not None
         left_s = pending.deadline - now
         ends_at = now + min(WAIT_SHARE * left_s, left_s - LEFT_MIN_S)
-        is_first_attempt = not (pending.avoided or pending.route)
+        is_first_attempt = not (pending.attempts.avoided or pending.attempts.route)
         delay_s = now - pending.started_at if is_first_attempt else 0.0
         quorums = redirect.primary_quorums
         self.waiting[pending] = _Search(quorums, pending.node, now, ends_at, delay_s)
-        pending.primary_redirects = (*pending.primary_redirects, (pending.node, redirect.message))
+        pending.record_attempt(AttemptOutcome.LACKED_PRIMARIES, message=redirect.message)
         pending.node, pending.retry_at = None, inf
 
     def advance(self, now: float, running_since: float) -> None:
@@ -112,14 +113,13 @@ class PrimarySearch:
         for pending, search in list(self.waiting.items()):
             if pending.done or pending.reply is not None:
                 del self.waiting[pending]
-            elif route := self._find_route(pending, search, now):
+            elif self._find_route(pending, search, now):
                 del self.waiting[pending]
-                pending.route, pending.retry_at = route, 0.0
-                pending.searched_s += now - search.began_at
+                pending.retry_at = 0.0
                 self._assign(pending, now)
 
-    def _find_route(self, pending: Pending, search: _Search, now: float) -> tuple[str, ...]:
-        """Return the nodes to try, best first, or none if the request must keep waiting."""
+    def _find_route(self, pending: Pending, search: _Search, now: float) -> bool:
+        """Give the request its route. Return False if it must keep waiting."""
         nodes = self._eligible_nodes(search)
         reports: dict[str, _Report] = {}
         for node in nodes:
@@ -133,15 +133,19 @@ class PrimarySearch:
         if now < search.ends_at:
             is_complete = len(reports) == len(nodes)
             if not (is_complete or (not shortfall and _is_confirmed(best, search, reports))):
-                return ()
+                return False
             if earlier not in (None, best):
-                return ()
+                return False
         if shortfall or earlier not in (None, best):
             pending.accept_fallbacks()
-        if _is_plain_delete(pending) and {*route}.isdisjoint(search.primaries):
-            # If the fallback nodes reject the delete, it must not go on to a silent primary.
-            pending.avoided = tuple(dict.fromkeys((*pending.avoided, *search.primaries)))
-        return route if earlier is None else (earlier, *route)
+        # If the fallback nodes reject a delete, it must not go on to a silent primary.
+        skips_primaries = _is_plain_delete(pending) and {*route}.isdisjoint(search.primaries)
+        pending.attempts = pending.attempts.with_route(
+            route if earlier is None else (earlier, *route),
+            searched_s=now - search.began_at,
+            rules_out=search.primaries if skips_primaries else (),
+        )
+        return True
 
     def _eligible_nodes(self, search: _Search) -> list[str]:
         """Return all nodes, or those of the only data center that the request's quorums are in."""
@@ -159,15 +163,15 @@ class PrimarySearch:
         unusable = {
             node for node, report in reports.items() if report.is_disk_full and pending.writes
         }
-        excluded = {*unusable, *pending.avoided, *pending.redirected_by}
+        excluded = {*unusable, *pending.attempts.avoided, *pending.attempts.redirected}
         shortfalls = {
             node: count_shortfall(search.quorums, report.reachable - unusable)
             for node, report in reports.items()
             if report.reachable and node not in excluded and router.connections[node].healthy
         }
         shortfalls.setdefault(search.redirector, count_shortfall(search.quorums, ()))
-        for node, _ in pending.primary_redirects:  # A redirect is newer than any report.
-            if node in shortfalls:
+        for node in pending.attempts.nodes(AttemptOutcome.LACKED_PRIMARIES):
+            if node in shortfalls:  # A redirect is newer than any report.
                 shortfalls[node] = max(shortfalls[node], 1)
 
         def rank(node: str) -> tuple[int, bool, bool, int, str]:

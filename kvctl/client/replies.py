@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
 from kvctl.client.outcome import is_retryable, rejection_error
@@ -31,7 +32,8 @@ def _may_try_another_node(pending: Pending) -> bool:
 
     A request for the topology has no limit, because any number of new nodes may not know it yet.
     """
-    return isinstance(pending.request, ClientDescribe) or len(pending.avoided) < REJECTIONS_MAX - 1
+    has_retries_left = len(pending.attempts.avoided) < REJECTIONS_MAX - 1
+    return has_retries_left or isinstance(pending.request, ClientDescribe)
 
 
 class ReplyHandler(Dispatcher):
@@ -99,7 +101,8 @@ class ReplyHandler(Dispatcher):
                 self._reads.on_response(pending, len(reply.content))
             # If an abandoned attempt of an overwrite succeeds, its retry must end first (see
             # `dispatch`).
-            if connection.name not in pending.abandoned_nodes or not pending.overwrites:
+            attempts = pending.attempts
+            if not (attempts and pending.overwrites and connection.name in attempts.late):
                 self._finish(pending, now)
         elif type(reply) is not Failed:
             self._on_connection_lost(connection, "sent a response of the wrong type", now)
@@ -159,9 +162,8 @@ class ReplyHandler(Dispatcher):
                 # A remote node's rejection says less, as does that of a retry that ran out of time.
                 failed = pending.refusal
             if _may_try_another_node(pending) and self.router.has_untried_node(pending):
-                assert pending.node is not None
                 pending.refusal = failed
-                pending.avoided = (*pending.avoided, pending.node)
+                pending.record_attempt(AttemptOutcome.REJECTED, avoids_node=True)
                 self._assign(pending, now)
                 return
         self._give_up(pending, rejection_error(pending, failed), now)
@@ -183,9 +185,8 @@ class ReplyHandler(Dispatcher):
                 self._dequeue(pending)
                 self._search_for_primaries(pending, redirect, now)
         elif pending.may_redirect:
-            assert pending.node is not None
             self._dequeue(pending)
-            pending.redirected_by = (*pending.redirected_by, pending.node)
+            pending.record_attempt(AttemptOutcome.REDIRECTED)
             self._assign(pending, now)
 
     def _on_key_busy(self, pending: Pending, failed: Failed, now: float) -> None:
@@ -231,4 +232,4 @@ def _proves_responsive(connection: Connection, pending: Pending, reply: ClientRe
         was_delayed = reply.cause == FailureCause.DEADLINE_EXCEEDED and bool(pending.key)
         if was_delayed or reply.redirect:
             return False
-    return pending.is_data_request and connection.name not in pending.abandoned_nodes
+    return pending.is_data_request and connection.name not in pending.attempts.late

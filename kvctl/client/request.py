@@ -1,7 +1,7 @@
 """The state of one request, and the timing of its attempts.
 
 A request keeps its ID (client, sequence) across all attempts, so nodes can make retries idempotent.
-`outcome` has the rules that derive the request's outcome from those attempts.
+`attempts` records how each of them ended, and `outcome` derives the request's outcome from that.
 
 An abandoned attempt must not be applied later, because a paused node could apply it after the retry
 and overwrite newer writes. Each attempt of a put therefore has its own deadline, which passes
@@ -16,6 +16,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome, Attempts
 from kvctl.client.batch_failures import see_failure
 from kvctl.client.clock import ClientClock
 from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
@@ -114,10 +115,8 @@ class Pending(msgspec.Struct, eq=False):
     """The `ClientClock.ahead_s` on which the request's timestamps are based, if it has any."""
     node: str | None = None
     """The node that the current attempt is for, or None while no node is available."""
-    avoided: tuple[str, ...] = ()
-    """Nodes that rejected this request or did not respond to it."""
-    unanswered_by: str = ""
-    """The first node that was sent an attempt and did not respond, or "" if there is none."""
+    attempts: Attempts = NO_ATTEMPTS
+    """The earlier attempts."""
     refusal: Failed | None = None
     """The last definite rejection, kept while another node is tried."""
     reply: ClientReply | None = None
@@ -138,8 +137,6 @@ class Pending(msgspec.Struct, eq=False):
     """The batch's bookkeeping callback. It runs before `on_done`, at the end of a turn."""
     retry_at: float = 0.0
     """Earliest time for the next attempt."""
-    abandoned_nodes: tuple[str, ...] = ()
-    """Nodes that may still respond to an abandoned attempt."""
     ttl_ms: int | None = None
     """For a put with a TTL, the time from the request's start to its expiry."""
     is_held: bool = False
@@ -156,14 +153,6 @@ class Pending(msgspec.Struct, eq=False):
     """R or W before it was lowered for the current node, or 0 if it was not lowered."""
     awaits_restart: bool = False
     """Whether this write found no available node while an eligible one was stopping."""
-    redirected_by: tuple[str, ...] = ()
-    """Slow nodes that sent this request elsewhere."""
-    primary_redirects: tuple[tuple[str, str], ...] = ()
-    """The nodes that sent this request elsewhere for lack of primaries, each with its message."""
-    route: tuple[str, ...] = ()
-    """The nodes to try first after such a redirect, in order (see `primary_search`)."""
-    searched_s: float = 0.0
-    """The time that those redirects spent waiting for a route."""
     failover_dc: str | None = None
     """The remote data center that provided this request's local quorum, if any."""
 
@@ -355,7 +344,7 @@ class Pending(msgspec.Struct, eq=False):
         """
         left_s = self.deadline - now
         attempt_s, node_s = plan_attempt(
-            left_s + self.searched_s, writes=self.writes, skew_s=skew_s
+            left_s + self.attempts.searched_s, writes=self.writes, skew_s=skew_s
         )
         if attempt_s > left_s:
             self.begin_last_attempt(now, clock)
@@ -388,9 +377,17 @@ class Pending(msgspec.Struct, eq=False):
                 age_ms=int((now - self.started_at) * 1000),
             )
 
-    def abandon_attempt(self) -> None:
+    def record_attempt(
+        self, outcome: AttemptOutcome, *, avoids_node: bool = False, message: str = ""
+    ) -> None:
+        """Add the current attempt to `attempts`. With `avoids_node`, its node gets no other."""
+        assert self.node is not None
+        rules_out = (self.node,) if avoids_node else ()
+        self.attempts = self.attempts.add(Attempt(self.node, outcome, rules_out, message))
+
+    def abandon_attempt(self, outcome: AttemptOutcome, *, avoids_node: bool = False) -> None:
         """Stop waiting for the current attempt, which was sent and may have been applied."""
-        self.unanswered_by = self.unanswered_by or self.node or ""
+        self.record_attempt(outcome, avoids_node=avoids_node)
         if isinstance(self.request, ClientPut):
             self.request = msgspec.structs.replace(self.request, attempt=self.request.attempt + 1)
 

@@ -201,15 +201,16 @@ class Router:
         """Return the best eligible connection other than `exclude`, or None if there is none."""
         best: Connection | None = None
         best_rank = _SILENT + 1.0
+        avoided, route = pending.attempts.avoided, pending.attempts.route
         for connection in self._candidates(pending):
-            if connection.name in pending.avoided or connection is exclude:
+            if connection.name in avoided or connection is exclude:
                 continue
             rank = _rank(connection, pending, now)
             if rank is None or rank > rank_max:
                 continue
             adjusted_rank: float = rank
-            if rank == _HEALTHY and connection.name in pending.route:
-                adjusted_rank = pending.route.index(connection.name) - len(pending.route)
+            if rank == _HEALTHY and connection.name in route:
+                adjusted_rank = route.index(connection.name) - len(route)
             elif pending.is_linearizable:
                 adjusted_rank = max(rank, TO_CONNECT)
             elif self.is_remote(connection.name):
@@ -224,10 +225,8 @@ class Router:
 
     def has_untried_node(self, pending: Pending) -> bool:
         """Return whether there is an eligible node that the request has not tried."""
-        return any(
-            connection.name != pending.node and connection.name not in pending.avoided
-            for connection in self._candidates(pending)
-        )
+        tried = {pending.node, *pending.attempts.avoided}
+        return any(connection.name not in tried for connection in self._candidates(pending))
 
     def has_stopping_node(self, pending: Pending) -> bool:
         """Return whether a node that is eligible for the request is stopping."""
@@ -255,7 +254,7 @@ class Router:
     def unanswered_error(self, pending: Pending, *, sent: bool) -> StoreError:
         """Return the error for a request without a response, with each eligible node's state."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
-        if not (sent or pending.unanswered_by or pending.refusal):
+        if not (sent or pending.attempts.unanswered or pending.refusal):
             for connection in ordered:
                 if error := connection.open_error:
                     return OpenFilesError(error.message, hint=error._advice)
@@ -293,12 +292,12 @@ class Router:
 
     def _can_deduplicate(self, connection: Connection, pending: Pending) -> bool:
         """Return whether the node's data center can tell if an earlier attempt was applied."""
-        request, silent_node = pending.request, pending.unanswered_by
+        request, unanswered = pending.request, pending.attempts.unanswered
         if pending.is_linearizable or not (
-            silent_node and isinstance(request, ClientPut) and request.w in self._local_w_values
+            unanswered and isinstance(request, ClientPut) and request.w in self._local_w_values
         ):
             return True
-        return self.share_dc(connection.name, silent_node)
+        return self.share_dc(connection.name, unanswered[0])
 
     def _find_healthy_replicas(self, partition: int) -> tuple[Connection, ...]:
         assert self.topology is not None
@@ -341,7 +340,7 @@ def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
         return None
     if connection.silent:
         return _SILENT
-    if connection.name in pending.redirected_by:
+    if connection.name in pending.attempts.redirected:
         return _REDIRECTED
     if state is ConnectionState.READY:
         return _HEALTHY

@@ -292,7 +292,7 @@ class SlowNodeDetector:
 
 def _has_failed(pending: Pending, node: str) -> bool:
     """Return whether a request that was waiting for `node` has failed or has given up on it."""
-    return pending.failure is not None or node in pending.avoided
+    return pending.failure is not None or node in pending.attempts.avoided
 
 
 def _is_stuck(pending: Pending | None, node: str, in_flight: Mapping[int, Pending]) -> bool:

@@ -1,5 +1,6 @@
 """How the request loop handles time: deadlines, unanswered attempts and its own pauses."""
 
+from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.dispatch import Dispatcher
 from kvctl.client.read_window import held_read_error
@@ -71,7 +72,7 @@ class TimeoutHandler(Dispatcher):
         paused_at, self._sweep_at = self._sweep_at, now
         unsent = set(self._reads.waiting)
         for connection in self.router.connections.values():
-            unsent.update(pending for pending in connection.unsent if not pending.unanswered_by)
+            unsent.update(queued for queued in connection.unsent if not queued.attempts.unanswered)
         for pending in unsent:
             pending.postpone(now - max(paused_at, pending.started_at))
         if now - paused_at > PAUSE_MIN_S:
@@ -105,8 +106,8 @@ class TimeoutHandler(Dispatcher):
             pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
             return
         if pending.is_update:  # Only this node's response can still decide the outcome.
-            if connection.name not in pending.abandoned_nodes:
-                pending.abandoned_nodes = (*pending.abandoned_nodes, connection.name)
+            if connection.name not in pending.attempts.late:
+                pending.record_attempt(AttemptOutcome.OVERDUE)
                 connection.on_timeout(pending.started_at)
             return
         connection.on_timeout(pending.started_at)
@@ -115,11 +116,8 @@ class TimeoutHandler(Dispatcher):
             pending.attempt_ends = pending.deadline
             return
         # With no other node, a put is retried on the same one, since its last attempt has expired.
-        pending.abandon_attempt()
+        pending.abandon_attempt(AttemptOutcome.TIMED_OUT, avoids_node=other is not None)
         connection.add_backlog(pending)
-        pending.abandoned_nodes = (*pending.abandoned_nodes, connection.name)
-        if other is not None:
-            pending.avoided = (*pending.avoided, connection.name)
         self._assign(pending, now)
 
     def _expire_fences(self, now: float) -> None:

@@ -40,13 +40,13 @@ class WriteFences:
 
     def add(self, pending: Pending, *, sent: bool) -> None:
         """Fence a withdrawn request's key if needed. `sent` describes its current attempt."""
-        if not pending.is_ordered or not (sent or pending.unanswered_by):
+        if not pending.is_ordered or not (sent or pending.attempts.unanswered):
             return
         self.by_request[pending.request.id] = Fence(
             pending.key,
             pending.started_at,
             pending.attempt_ends if sent else pending.retry_at,
-            None if pending.unanswered_by else pending.node,
+            None if pending.attempts.unanswered else pending.node,
         )
         self._counts[pending.key] += 1
 

@@ -49,6 +49,7 @@ _CLIENT_CODE = (
     "cli/commands/delete.py",
     "cli/commands/sets.py",
     "cli/confirm.py",
+    "client/attempts.py",
     "client/batch.py",
     "client/detours.py",
     "client/dispatch.py",

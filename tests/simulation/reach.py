@@ -12,6 +12,7 @@ import pytest
 
 NODE_PACKAGES = ("causality", "coordinator", "replication", "membership", "consensus", "core")
 CLIENT_MODULES = (
+    "attempts",
     "batch",
     "connection",
     "dispatch",

@@ -26,6 +26,7 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
+from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.client import Client
 from kvctl.client.clock import monotonic
 from kvctl.client.request import PendingGet, PendingPut
@@ -109,7 +110,9 @@ class RequestTrace:
     def redirects(self) -> list[str]:
         """Return the reasons for which nodes sent the request to one with more primary replicas."""
         sent = self._last_request()
-        return [] if sent is None else [reason for _, reason in sent.primary_redirects]
+        attempts = () if sent is None else sent.attempts
+        lacked_primaries = AttemptOutcome.LACKED_PRIMARIES
+        return [attempt.message for attempt in attempts if attempt.outcome is lacked_primaries]
 
     def _last_request(self) -> PendingPut | PendingGet | None:
         sent = [

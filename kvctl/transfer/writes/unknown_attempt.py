@@ -29,8 +29,9 @@ class UnknownAttempt:
         assert isinstance(pending.request, ClientPut)
         self.request_id = pending.request.client, pending.request.sequence
         """The ID that the write's version has as `Sibling.request`."""
-        self.receivers = set(filter(None, (pending.node, pending.unanswered_by, *pending.avoided)))
-        self.rejected_by = set(pending.avoided) - {pending.unanswered_by, *pending.abandoned_nodes}
+        avoided, unanswered = pending.attempts.avoided, pending.attempts.unanswered
+        self.receivers = set(filter(None, (pending.node, *unanswered, *avoided)))
+        self.rejected_by = avoided.difference(unanswered)
         """The receivers that have replied that they did not store the write."""
         self.was_read = False
         """Whether the latest read has returned the write, or has shown that it is superseded."""

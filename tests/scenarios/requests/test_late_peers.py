@@ -181,7 +181,9 @@ def test_cluster_that_is_slow_everywhere_redirects_nothing(delay_s):
     cluster.client.remember(100)
     with cluster.client.batch(raise_errors=False) as batch:
         puts = [batch.put(f"k{number}", "v") for number in range(30)]
-    assert not any(put.redirected_by or (put.error is None and put.result().hinted) for put in puts)
+    assert not any(
+        put.attempts.redirected or (put.error is None and put.result().hinted) for put in puts
+    )
     assert all((put.error is None) == (delay_s < 1) for put in puts)
 
 
@@ -197,7 +199,7 @@ def test_distant_data_center_is_not_preferred():
     cluster.client.remember(1)
     with pytest.raises(IndeterminateError):
         cluster.client.put("k", "v", level="each")
-    assert not cluster.client.remembered[-1].redirected_by
+    assert not cluster.client.remembered[-1].attempts.redirected
 
 
 def test_client_returns_to_the_slow_node_if_all_others_reject_the_request():
@@ -207,7 +209,7 @@ def test_client_returns_to_the_slow_node_if_all_others_reject_the_request():
         cluster.node(node).parts.requests.in_flight.backpressure_limit = 0
     cluster.client.remember(1)
     assert cluster.client.put("k", "v").coordinator == "n2"
-    assert cluster.client.remembered[-1].redirected_by == ("n2",)
+    assert cluster.client.remembered[-1].attempts.redirected == ["n2"]
 
 
 def test_redirected_increment_is_applied_once():

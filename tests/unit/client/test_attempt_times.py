@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome
 from kvctl.client.outcome import lost_response_error, no_response_error, rejection_error
 from kvctl.client.request import (
     ATTEMPT_MIN_S,
@@ -29,6 +30,7 @@ AHEAD_S = 1000
 """The wall clock minus the monotonic clock. Each request starts at 10 s, with a timeout of 8 s."""
 STARTED_MS, DEADLINE_MS = 1_010_000, 1_018_000
 TTL_MS = 60_000
+UNANSWERED = NO_ATTEMPTS.add(Attempt("n1", AttemptOutcome.TIMED_OUT))
 
 
 def pending_of(kind: type[Pending], request: Any, **fields: Any) -> Pending:
@@ -115,7 +117,8 @@ def test_a_retry_keeps_its_age_and_expiry_when_the_clock_steps(
 ) -> None:
     pending = put()
     if is_retry:
-        pending.abandon_attempt()
+        pending.node = "n1"
+        pending.abandon_attempt(AttemptOutcome.TIMED_OUT)
     for _ in range(2):
         pending.follow_clock(clock(step_s))
         assert shifts_ms(pending) == shifts
@@ -140,19 +143,19 @@ def test_a_named_quorum_is_lowered_to_fit_and_restored_for_the_next_node() -> No
     assert not put().lower_quorum(2)
 
 
-def test_abandoned_attempts_are_numbered_and_remember_the_first_silent_node() -> None:
+def test_abandoned_attempts_are_numbered_and_remember_their_nodes() -> None:
     pending = put()
     for node in ("n1", "n2"):
         pending.node = node
-        pending.abandon_attempt()
-    assert (pending.unanswered_by, pending.request.attempt) == ("n1", 2)
+        pending.abandon_attempt(AttemptOutcome.TIMED_OUT)
+    assert (pending.attempts.unanswered, pending.request.attempt) == (["n1", "n2"], 2)
 
 
 def test_only_a_write_that_may_have_arrived_is_indeterminate() -> None:
     rejection = Failed(id=1, kind=FailureKind.UNAVAILABLE, message="because", hint="advice")
     for error, expected in (
         (no_response_error(put(), True, "because"), IndeterminateError),
-        (no_response_error(put(unanswered_by="n1"), False, "because"), IndeterminateError),
+        (no_response_error(put(attempts=UNANSWERED), False, "because"), IndeterminateError),
         (no_response_error(put(), False, "because"), ClusterUnreachableError),
         (no_response_error(put(via="n1"), False, "because"), ClusterUnreachableError),
         (no_response_error(put(refusal=rejection), False, ""), UnavailableError),
@@ -160,8 +163,8 @@ def test_only_a_write_that_may_have_arrived_is_indeterminate() -> None:
         (lost_response_error(put(), "because"), IndeterminateError),
         (lost_response_error(get(), "because"), UnavailableError),
         (rejection_error(put(), rejection), UnavailableError),
-        (rejection_error(put(unanswered_by="n1"), rejection), IndeterminateError),
-        (rejection_error(get(unanswered_by="n1"), rejection), UnavailableError),
+        (rejection_error(put(attempts=UNANSWERED), rejection), IndeterminateError),
+        (rejection_error(get(attempts=UNANSWERED), rejection), UnavailableError),
     ):
         assert type(error) is expected
         assert "because" in error.message and error.hint

@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome
 from kvctl.client.connection import Connection
 from kvctl.client.detours import Detours
 from kvctl.client.request import PendingGet, PendingPage, PendingPut
@@ -26,6 +27,11 @@ def detours():
 def put(key=b"k", **fields):
     request = ClientPut(1, key, b"v", PutKind.OVERWRITE, 0, 0, 0, 0)
     return PendingPut(Mock(), request, key, 0.0, 1.0, 1.0, **fields)
+
+
+def rerouted_put(node):
+    redirect = Attempt("n1", AttemptOutcome.LACKED_PRIMARIES, route=(node,))
+    return put(node=node, attempts=NO_ATTEMPTS.add(redirect))
 
 
 def get(**fields):
@@ -97,7 +103,7 @@ def test_key_stays_with_the_substitute_until_it_has_no_write_in_flight(detours, 
 
 
 def test_redirected_write_learns_where_the_newest_one_of_its_key_is_in_flight(detours):
-    older, newer = put(node="n2", route=("n2",)), put(node="n3", route=("n3",))
+    older, newer = rerouted_put("n2"), rerouted_put("n3")
     for write in (older, newer, put(node="n1")):
         detours.pin(write)
     assert detours.rerouted_to(put()) == "n3"

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome
 from kvctl.client.replies import _proves_responsive
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
@@ -51,10 +52,10 @@ def test_a_request_that_every_node_redirects_is_then_executed_by_one(
     send = partial(getattr(client, arguments[0]), **options)
     send(*arguments[1:])
     [pending] = [pending for pending in client.remembered if pending.key]
-    assert sorted(pending.redirected_by) == NAMES
+    assert sorted(pending.attempts.redirected) == NAMES
 
     assert send(*arguments[1:], via="n2").coordinator == "n2"
-    assert not client.remembered[-1].redirected_by
+    assert not client.remembered[-1].attempts.redirected
 
 
 def test_a_repeated_redirect_does_not_move_a_request_that_forbids_it(
@@ -69,7 +70,7 @@ def test_a_repeated_redirect_does_not_move_a_request_that_forbids_it(
         node.pack = redirect_first
     with cluster.client().batch() as batch:
         read = batch.get("k")
-    assert (read.error, sorted(read.redirected_by)) == (None, NAMES)
+    assert (read.error, sorted(read.attempts.redirected)) == (None, NAMES)
 
 
 def test_a_redirect_withdraws_a_retry_that_is_queued_for_the_same_node(
@@ -116,7 +117,7 @@ def test_a_silent_node_stays_avoided_while_it_only_redirects(cluster: ScriptedCl
     client.status(first.name)  # The client has then read the response to the check.
     client.remember(1)
     client.put("k", "v")
-    assert not client.remembered[-1].redirected_by
+    assert not client.remembered[-1].attempts.redirected
 
 
 def rejection(**fields: object) -> Failed:
@@ -135,12 +136,21 @@ def rejection(**fields: object) -> Failed:
         ({"key": b"", "needs_primaries": True}, rejection(), False),  # a search for primaries
         ({"needs_primaries": True}, rejection(), True),
         ({"is_data_request": False}, rejection(), False),
-        ({"abandoned_nodes": ("n1",)}, rejection(), False),
+        (
+            {"attempts": NO_ATTEMPTS.add(Attempt("n1", AttemptOutcome.TIMED_OUT))},
+            rejection(),
+            False,
+        ),
     ],
 )
 def test_only_a_timely_response_to_a_data_request_ends_a_nodes_silence(
     request_fields: dict[str, object], reply: ClientReply, proves: bool
 ) -> None:
-    usual = {"key": b"k", "is_data_request": True, "abandoned_nodes": (), "needs_primaries": False}
+    usual = {
+        "key": b"k",
+        "is_data_request": True,
+        "attempts": NO_ATTEMPTS,
+        "needs_primaries": False,
+    }
     pending = SimpleNamespace(**usual | request_fields)
     assert _proves_responsive(SimpleNamespace(name="n1"), pending, reply) == proves

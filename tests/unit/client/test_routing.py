@@ -133,7 +133,7 @@ def test_unresponsive_node_does_not_stall_the_batch(cluster: ScriptedCluster) ->
     with client.batch(256, on_done=on_done) as batch:
         batch.put_all(((f"k{number}", b"v") for number in range(3000)), blind=True)
     assert len(done) == 3000
-    assert not any(pending.unanswered_by for pending in done), "a request timed out on n1"
+    assert not any(pending.attempts.unanswered for pending in done), "a request timed out on n1"
 
 
 @pytest.mark.parametrize(

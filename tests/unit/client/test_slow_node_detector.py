@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.connection import Connection
 from kvctl.client.request import Pending, PendingGet, PendingPut, PendingRead
 from kvctl.client.routing import Router
@@ -416,7 +417,7 @@ def test_idle_time_is_no_evidence_against_a_node(loop):
 
 def reject(loop, request):
     loop.answer(request)
-    request.avoided = ("n2",)
+    request.record_attempt(AttemptOutcome.REJECTED, avoids_node=True)
 
 
 @pytest.mark.parametrize("give_up", [Loop.cancel, Loop.fail, reject])

@@ -1,0 +1,105 @@
+"""The history of a request: its earlier attempts, and how each of them ended.
+
+Everything that the client knows about a request's past is derived from this one list:
+
+* A node is tried again unless an attempt has ruled it out (`avoided`).
+* A write may have been applied if, and only if, an attempt is `unanswered`. Every other node has
+  either replied that it stored nothing, or still has the current attempt.
+* The list only grows, so neither of these is ever undone.
+
+A request that succeeds on its first node has no entry. Neither does a rejection that the client
+corrects before it sends the request again, such as one for a wrong clock.
+"""
+
+from collections.abc import Iterable
+from enum import Enum, auto
+
+import msgspec
+
+
+class AttemptOutcome(Enum):
+    """The reason for which the client stopped relying on an attempt."""
+
+    REJECTED = auto()
+    """The node could not serve the request, but another node may."""
+    REDIRECTED = auto()
+    """The node is slow, and sent the request elsewhere."""
+    LACKED_PRIMARIES = auto()
+    """The node reaches too few primary replicas, and sent the request elsewhere."""
+    OVERDUE = auto()
+    """The node did not respond to an update in time. The client keeps waiting for it."""
+    TIMED_OUT = auto()
+    """The node did not respond in time, but still may."""
+    DISCONNECTED = auto()
+    """The connection closed before the node responded."""
+
+
+class Attempt(msgspec.Struct, frozen=True):
+    """An attempt that was sent to a node, and has not completed its request."""
+
+    node: str
+    outcome: AttemptOutcome
+    rules_out: tuple[str, ...] = ()
+    """The nodes that no later attempt goes to."""
+    message: str = ""
+    """The node's explanation, if it lacked primaries."""
+    route: tuple[str, ...] = ()
+    """The nodes to try next, best first, once `primary_search` has found them."""
+    searched_s: float = 0.0
+    """The time that the search for `route` took."""
+
+
+class Attempts(tuple[Attempt, ...]):
+    """A request's earlier attempts, oldest first."""
+
+    __slots__ = ()
+
+    def add(self, attempt: Attempt) -> Attempts:
+        """Return a copy that ends with `attempt`."""
+        return Attempts((*self, attempt))
+
+    def with_route(
+        self, route: tuple[str, ...], searched_s: float, rules_out: Iterable[str]
+    ) -> Attempts:
+        """Return a copy in which the last attempt has the result of the search that it caused."""
+        last = msgspec.structs.replace(
+            self[-1], route=route, searched_s=searched_s, rules_out=tuple(rules_out)
+        )
+        return Attempts((*self[:-1], last))
+
+    def nodes(self, *outcomes: AttemptOutcome) -> list[str]:
+        """Return the node of each attempt that had one of these outcomes."""
+        return [attempt.node for attempt in self if attempt.outcome in outcomes]
+
+    @property
+    def avoided(self) -> set[str]:
+        """The nodes that the request must not be sent to."""
+        return {node for attempt in self for node in attempt.rules_out}
+
+    @property
+    def unanswered(self) -> list[str]:
+        """The nodes of the attempts that the client gave up on without a response."""
+        return self.nodes(AttemptOutcome.TIMED_OUT, AttemptOutcome.DISCONNECTED)
+
+    @property
+    def late(self) -> list[str]:
+        """The nodes that may still respond to an attempt whose time is up."""
+        return self.nodes(AttemptOutcome.TIMED_OUT, AttemptOutcome.OVERDUE)
+
+    @property
+    def redirected(self) -> list[str]:
+        """The slow nodes that sent the request elsewhere."""
+        return self.nodes(AttemptOutcome.REDIRECTED)
+
+    @property
+    def route(self) -> tuple[str, ...]:
+        """The nodes to try first, in order."""
+        return next((attempt.route for attempt in reversed(self) if attempt.route), ())
+
+    @property
+    def searched_s(self) -> float:
+        """The total time that the request has waited for a route."""
+        return sum(attempt.searched_s for attempt in self)
+
+
+NO_ATTEMPTS = Attempts()
