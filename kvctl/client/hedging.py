@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from kvctl.client.replies import ReplyHandler
 from kvctl.client.request import OutrunAttempt, Pending, PendingGet, PendingRead
-from kvctl.client.routing import TO_CONNECT
+from kvctl.client.routing import Readiness
 from kvctl_node.protocol.client_messages import TRACED, ClientGet, Failed, GetDone
 
 HEDGE_AFTER_S = 0.2
@@ -76,7 +76,7 @@ class ReadHedger(ReplyHandler):
         router, first = self.router, self.router.current_connection(read)
         if first is None or read in first.unsent:
             return
-        second = router.choose(read, now, exclude=first, rank_max=TO_CONNECT)
+        second = router.choose(read, now, exclude=first, worst=Readiness.TO_CONNECT)
         if second is None or not router.share_dc(first.name, second.name):
             return
         assert isinstance(read.request, ClientGet)

@@ -51,9 +51,10 @@ other cases, and prefers connected nodes, then unconnected nodes, then nodes tha
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from enum import IntEnum, auto
 from operator import attrgetter
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.detours import Detours
@@ -77,11 +78,27 @@ CONGESTION_MIN_REQUESTS = 32
 CONGESTION_FACTOR = 2
 """A congested node has at least this multiple of the least busy node's outstanding requests."""
 
-_HEALTHY, TO_CONNECT, FAILED_BEFORE, _STUCK, _REDIRECTED, _SILENT = range(6)
-_REMOTE = TO_CONNECT + 0.5
-"""Rank of a node in another data center: after local nodes that are likely to respond, and before
-those that have failed.
-"""
+
+class Readiness(IntEnum):
+    """How likely a node is to serve a request promptly. Lower is better."""
+
+    HEALTHY = auto()
+    TO_CONNECT = auto()
+    FAILED_BEFORE = auto()
+    STUCK = auto()
+    """It has been connecting for longer than `CONNECT_TIMEOUT_S`."""
+    REDIRECTED = auto()
+    SILENT = auto()
+
+
+class _Rank(NamedTuple):
+    """A node's place in the order in which a request tries nodes. Lower is better."""
+
+    route_position: int
+    """The index of a healthy node in the request's route, or else the length of that route."""
+    has_failed: bool
+    is_remote: bool
+    readiness: Readiness
 
 
 class Router:
@@ -196,28 +213,35 @@ class Router:
         now: float,
         *,
         exclude: Connection | None = None,
-        rank_max: int = _SILENT,
+        worst: Readiness = Readiness.SILENT,
     ) -> Connection | None:
-        """Return the best eligible connection other than `exclude`, or None if there is none."""
-        best: Connection | None = None
-        best_rank = _SILENT + 1.0
-        avoided, route = pending.attempts.avoided, pending.attempts.route
+        """Return the best eligible connection other than `exclude`, or None if there is none.
+
+        Connections that are less ready than `worst` are left out.
+        """
+        avoided = pending.attempts.avoided
+        ranks: dict[Connection, _Rank] = {}
         for connection in self._candidates(pending):
             if connection.name in avoided or connection is exclude:
                 continue
-            rank = _rank(connection, pending, now)
-            if rank is None or rank > rank_max:
-                continue
-            adjusted_rank: float = rank
-            if rank == _HEALTHY and connection.name in route:
-                adjusted_rank = route.index(connection.name) - len(route)
-            elif pending.is_linearizable:
-                adjusted_rank = max(rank, TO_CONNECT)
-            elif self.is_remote(connection.name):
-                adjusted_rank = _REMOTE + rank / 10
-            if adjusted_rank < best_rank:
-                best, best_rank = connection, adjusted_rank
-        return best
+            readiness = _readiness(connection, pending, now)
+            if readiness is not None and readiness <= worst:
+                ranks[connection] = self._rank(connection.name, readiness, pending)
+        return min(ranks, key=ranks.__getitem__, default=None)
+
+    def _rank(self, node: str, readiness: Readiness, pending: Pending) -> _Rank:
+        """Rank a node. A remote one comes after the local nodes that have not failed."""
+        route = pending.attempts.route
+        is_on_route = readiness is Readiness.HEALTHY and node in route
+        position = route.index(node) if is_on_route else len(route)
+        if pending.is_linearizable:  # Neither distance nor a missing connection moves the key.
+            readiness = max(readiness, Readiness.TO_CONNECT)
+        elif self.is_remote(node):
+            if readiness is not Readiness.SILENT:
+                return _Rank(position, has_failed=False, is_remote=True, readiness=readiness)
+            readiness = Readiness.FAILED_BEFORE
+        has_failed = readiness >= Readiness.FAILED_BEFORE
+        return _Rank(position, has_failed, is_remote=False, readiness=readiness)
 
     def current_connection(self, pending: Pending) -> Connection | None:
         """Return the connection of the request's current attempt, or None if it has no node."""
@@ -331,24 +355,24 @@ def _least_busy(replicas: Sequence[Connection], rotation: int) -> Connection:
     return best
 
 
-def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
-    """Rank a connection for this request (lower is better), or return None if it is unusable."""
+def _readiness(connection: Connection, pending: Pending, now: float) -> Readiness | None:
+    """Return a connection's readiness for this request, or None if it is unusable."""
     state = connection.state
     age_s = now - connection.changed_at
     has_just_changed = connection.changed_at >= pending.started_at and age_s < RECONNECT_AFTER_S
     if connection.is_stopping or (state is ConnectionState.BROKEN and has_just_changed):
         return None
     if connection.silent:
-        return _SILENT
+        return Readiness.SILENT
     if connection.name in pending.attempts.redirected:
-        return _REDIRECTED
+        return Readiness.REDIRECTED
     if state is ConnectionState.READY:
-        return _HEALTHY
+        return Readiness.HEALTHY
     if state is ConnectionState.IDLE:
-        return TO_CONNECT
+        return Readiness.TO_CONNECT
     if state is ConnectionState.CONNECTING:
-        return TO_CONNECT if age_s < CONNECT_TIMEOUT_S else _STUCK
-    return FAILED_BEFORE
+        return Readiness.TO_CONNECT if age_s < CONNECT_TIMEOUT_S else Readiness.STUCK
+    return Readiness.FAILED_BEFORE
 
 
 def _describe(connection: Connection) -> str:

@@ -5,7 +5,7 @@ from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.dispatch import Dispatcher
 from kvctl.client.read_window import held_read_error
 from kvctl.client.request import Pending
-from kvctl.client.routing import CONNECT_TIMEOUT_S, FAILED_BEFORE
+from kvctl.client.routing import CONNECT_TIMEOUT_S, Readiness
 from kvctl.client.write_fences import held_write_error
 
 PAUSE_MIN_S = 0.25
@@ -129,7 +129,9 @@ class TimeoutHandler(Dispatcher):
 
     def _move_unsent(self, connection: Connection, now: float) -> None:
         for pending in list(connection.unsent):
-            other = self.router.choose(pending, now, exclude=connection, rank_max=FAILED_BEFORE)
+            other = self.router.choose(
+                pending, now, exclude=connection, worst=Readiness.FAILED_BEFORE
+            )
             if other is not None:
                 connection.unsent.remove(pending)
                 self._assign(pending, now)
