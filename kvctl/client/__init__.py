@@ -30,9 +30,9 @@ Internal modules, in the order in which a request passes through them:
 * `request`: a request's state and timing. `attempts` is its history, from which `outcome` derives
   its outcome.
 * `request_loop`: runs the turns in which `dispatch` routes requests, `replies` completes or retries
-  them, and `timeouts` expires them. `write_fences` holds a write back while a canceled one could
-  still replace it, and `read_window` limits the bytes of reads in flight. `adaptive_window` fits
-  the bytes that a bulk operation has in flight to their latency.
+  them, and `timeouts` expires them. `read_window` limits the bytes of reads in flight, and
+  `adaptive_window` fits the bytes that a bulk operation has in flight to their latency.
+* `write_order`: keeps a write behind the earlier writes of its key.
 * `routing`: selects the coordinator, and has the table of the states in which a node is avoided.
   `topology_refresh` keeps its topology and connections current.
 * `slow_nodes`: finds the nodes that keep requests waiting. `detours` sends new requests around

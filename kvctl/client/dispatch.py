@@ -4,7 +4,7 @@
 replace the next write. An overwrite may therefore be forwarded only after a node has reported that
 forwarding is necessary. If the receiving node dies after that, the retry waits until the attempt
 has expired. If an abandoned attempt succeeds late, the request does not complete until its retry
-has a response or has expired. `write_fences` extends the rule to requests that are withdrawn.
+has a response or has expired. `write_order` extends the rule to requests that are withdrawn.
 
 **An update of a counter or a set is never resent once it may have been applied**, because it has no
 idempotency record. Where an overwrite would be retried, the update fails as indeterminate.
@@ -33,7 +33,6 @@ from kvctl.client.routing import RECONNECT_AFTER_S, Router
 from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.stale_reads import StaleReader
 from kvctl.client.topology_refresh import TopologyRefresher
-from kvctl.client.write_fences import WriteFences
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet
@@ -70,7 +69,6 @@ class Dispatcher:
         self.clock = ClientClock(self.monotonic, self._wall, skew_s=self._skew_s)
         self._last_id = 0
         self._in_flight: dict[int, Pending] = {}
-        self._fences = WriteFences()
         self._reads = ReadWindow()
         self._completed: deque[Pending] = deque()
         """Completed requests whose callbacks run at the end of the turn."""
@@ -121,8 +119,7 @@ class Dispatcher:
         pending.node = connection.name
         if connection.name in attempts.redirected:  # No better node is left.
             pending.forbid_redirects()
-        if self.router.detours.is_active or attempts.route:
-            self.router.detours.pin(pending)
+        self.router.write_order.pin(pending)
         if pending.quorum_before:
             pending.restore_quorum()
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
@@ -209,7 +206,7 @@ class Dispatcher:
             self._assign(pending, now, replica)
 
     def _lift_fence(self, request_id: int, now: float) -> None:
-        for held_id in self._fences.lift(request_id):
+        for held_id in self.router.write_order.lift(request_id):
             if (held := self._in_flight.get(held_id)) is not None:
                 held.is_held = False
                 self._assign(held, now)

@@ -16,8 +16,8 @@ The reports describe nodes, so all keys share them. Silence is a report too. If 
 reaches the silent one, it also becomes the last resort for other requests (`routing`). A busy
 client renews the reports before they expire, so only its first requests wait for silence.
 
-Two overwrites of a key through different coordinators can leave siblings. A redirected write
-therefore waits while an earlier one is in flight elsewhere, and follows it if that takes too long.
+A redirected write waits while an earlier one of its key is in flight elsewhere (`write_order`), and
+follows it if that takes too long.
 """
 
 from collections.abc import Callable, Sequence
@@ -129,7 +129,7 @@ class PrimarySearch:
         ranked = self._rank(pending, search, reports)
         shortfall, best = ranked[0]
         route = tuple(node for _, node in ranked)
-        earlier = self._loop.router.detours.rerouted_to(pending)
+        earlier = self._loop.router.write_order.rerouted_to(pending)
         if now < search.ends_at:
             is_complete = len(reports) == len(nodes)
             if not (is_complete or (not shortfall and _is_confirmed(best, search, reports))):
@@ -176,7 +176,7 @@ class PrimarySearch:
 
         def rank(node: str) -> tuple[int, bool, bool, int, str]:
             position = primaries.index(node) if node in primaries else len(primaries)
-            is_slow = router.detours.is_slow(node)
+            is_slow = node in router.detours.slow_nodes
             return shortfalls[node], router.is_remote(node), is_slow, position, node
 
         return [(shortfalls[node], node) for node in sorted(shortfalls, key=rank)]

@@ -82,7 +82,7 @@ class ReplyHandler(Dispatcher):
         pending = self._in_flight.get(request_id)
         if pending is None:
             # This is a late response to a request that has completed or was withdrawn.
-            if self._fences.is_lifted_by(connection.name, request_id, reply):
+            if self.router.write_order.is_lifted_by(connection.name, request_id, reply):
                 self._lift_fence(request_id, now)
             return
         if connection.silent and _proves_responsive(connection, pending, reply):

@@ -140,7 +140,7 @@ class Pending(msgspec.Struct, eq=False):
     ttl_ms: int | None = None
     """For a put with a TTL, the time from the request's start to its expiry."""
     is_held: bool = False
-    """Whether this write is waiting for a fence on its key (see `write_fences`)."""
+    """Whether this write is waiting for a fence on its key (see `write_order`)."""
     age_max_ms: int | None = None
     """The age at which nodes must reject this write, or None until a pause or a clock step."""
     is_paced: bool = False

@@ -34,7 +34,7 @@ from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.stale_reads import StaleReader
 from kvctl.client.timeouts import PAUSE_MIN_S, TimeoutHandler
 from kvctl.client.topology_refresh import TopologyRefresher
-from kvctl.client.write_fences import WriteFences
+from kvctl.client.write_order import WriteOrder
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -88,7 +88,8 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         self._in_flight[request_id] = pending
         if self.remembered is not None and type(pending) is not PendingHealthCheck:
             self.remembered.append(pending)
-        if self._fences.by_request and self._fences.hold(pending):
+        write_order = self.router.write_order
+        if write_order.fences and write_order.hold(pending):
             return
         if self._reads.estimate and self._reads.should_hold(pending):
             self._reads.hold(pending)
@@ -170,7 +171,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         """Replace the parent's connections and fail its in-flight requests, in a forked child."""
         self._group.reset_after_fork()
         self._running_thread = 0
-        self._fences = WriteFences()
+        self.router.write_order = WriteOrder()
         for name, connection in list(self.router.connections.items()):
             self.add_connection(name, connection.endpoint)
         self.router.to_connect.clear()
@@ -193,7 +194,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             if self._in_flight.pop(pending.request.id, None) is not None:
                 connection = self.router.current_connection(pending)
                 sent = pending.node is not None and not self._dequeue(pending)
-                self._fences.add(pending, sent=sent)
+                self.router.write_order.add_fence(pending, sent=sent)
                 if sent and connection is not None:
                     connection.add_backlog(pending)
                     self._detector.on_withdrawn(pending, connection.name)

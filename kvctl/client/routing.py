@@ -50,7 +50,7 @@ other cases, and prefers connected nodes, then unconnected nodes, then nodes tha
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import IntEnum, auto
 from operator import attrgetter
 from random import Random
@@ -60,6 +60,7 @@ from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.detours import Detours
 from kvctl.client.outcome import no_response_error
 from kvctl.client.request import Pending
+from kvctl.client.write_order import WriteOrder
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, unknown_dc_error
@@ -119,6 +120,7 @@ class Router:
         self._healthy_replicas: list[tuple[Connection, ...] | None] = []
         self._node_dcs: dict[str, str] = {}
         self.detours = Detours(self._node_dcs)
+        self.write_order = WriteOrder()
         self.remote_nodes: set[str] = set()
         """The nodes that are known to be outside the client's data center."""
         self.add_node_dcs({spec.name: spec.dc for spec in config.nodes})
@@ -153,6 +155,11 @@ class Router:
         """Record the data centers of nodes, before the topology that includes them is set."""
         self._node_dcs.update(node_dcs)
         self.remote_nodes = {name for name, dc in self._node_dcs.items() if dc != self._local_dc}
+
+    def set_slow_nodes(self, nodes: Collection[str], in_flight: Iterable[Pending]) -> None:
+        """Send new requests around these nodes, except for writes that must follow another."""
+        self.detours.slow_nodes = nodes
+        self.write_order.repin(in_flight, pins_all=bool(nodes))
 
     def is_remote(self, name: str) -> bool:
         """Return whether a node is known to be outside the client's data center."""
@@ -195,9 +202,9 @@ class Router:
             replicas = self._find_healthy_replicas(partition)
         if not replicas:
             return None
-        if self.detours.is_active:
-            replicas = self.detours.preferred(pending, replicas)
-            self.detours.pin(pending)
+        if self.write_order.is_pinning:  # This includes any time at which a node is slow.
+            replicas = self.preferred(pending, replicas)
+            self.write_order.pin(pending)
         if pending.writes:
             first = replicas[0]
             return _least_busy(replicas, 0) if first.congested and not pending.is_ordered else first
@@ -242,6 +249,13 @@ class Router:
             readiness = Readiness.FAILED_BEFORE
         has_failed = readiness >= Readiness.FAILED_BEFORE
         return _Rank(position, has_failed, is_remote=False, readiness=readiness)
+
+    def preferred(self, pending: Pending, replicas: Sequence[Connection]) -> tuple[Connection, ...]:
+        """Return the `replicas` that the request should use, best first. At least one remains."""
+        if pending.is_linearizable or type(pending.request) is ClientScan:
+            return tuple(replicas)
+        pinned = self.write_order.pinned_to(pending, replicas)
+        return self.detours.apply(replicas) if pinned is None else (pinned,)
 
     def current_connection(self, pending: Pending) -> Connection | None:
         """Return the connection of the request's current attempt, or None if it has no node."""
@@ -302,8 +316,8 @@ class Router:
                 for name in self.topology.owners_of(pending.key)
                 if name in self.connections
             ]
-        if self.detours.is_active:
-            replicas = list(dict.fromkeys([*self.detours.preferred(pending, replicas), *replicas]))
+        if self.write_order.is_pinning:
+            replicas = list(dict.fromkeys([*self.preferred(pending, replicas), *replicas]))
         others = [
             connection for connection in self.connections.values() if connection not in replicas
         ]

@@ -6,7 +6,7 @@ from kvctl.client.dispatch import Dispatcher
 from kvctl.client.read_window import held_read_error
 from kvctl.client.request import Pending
 from kvctl.client.routing import CONNECT_TIMEOUT_S, Readiness
-from kvctl.client.write_fences import held_write_error
+from kvctl.client.write_order import held_write_error
 
 PAUSE_MIN_S = 0.25
 """If a sweep is this late, the client was paused, and a missing response is not a node's fault."""
@@ -121,7 +121,7 @@ class TimeoutHandler(Dispatcher):
         self._assign(pending, now)
 
     def _expire_fences(self, now: float) -> None:
-        for request_id, fence in list(self._fences.by_request.items()):
+        for request_id, fence in list(self.router.write_order.fences.items()):
             if now >= fence.expires_at:
                 if (connection := self.router.connections.get(fence.node or "")) is not None:
                     connection.on_timeout(fence.started_at)

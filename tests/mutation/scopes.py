@@ -58,7 +58,7 @@ _CLIENT_CODE = (
     "client/request.py",
     "client/resolution.py",
     "client/slow_nodes.py",
-    "client/write_fences.py",
+    "client/write_order.py",
     "cluster/lost_found/decisions.py",
     "dashboard/actions/key_commands.py",
     "dashboard/actions/key_requests.py",

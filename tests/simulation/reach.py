@@ -24,7 +24,7 @@ CLIENT_MODULES = (
     "scans",
     "timeouts",
     "topology_refresh",
-    "write_fences",
+    "write_order",
 )
 MEASURED = (
     *(f"*/kvctl_node/{package}/*" for package in NODE_PACKAGES),

@@ -138,7 +138,7 @@ def test_silent_node_waits_for_its_health_check_even_if_it_is_no_longer_slow(app
     app.run_for(0.1)  # The first health check is lost too.
     app.driver.links.faults.clear()
     app.run_for(RECOVERY_S)
-    assert not app.client._loop.router.detours.is_active
+    assert not app.client._loop.router.write_order.is_pinning
     assert app.first_choice(app.key_on("n2")) != "n2"
     app.run_for(1)
     assert app.first_choice(app.key_on("n2")) == "n2"

@@ -185,7 +185,7 @@ class Run:
 
     def _sample(self) -> None:
         """Look for detours, and for conflicts in storage, since a get would repair the replicas."""
-        self._observed.has_detoured |= self._client._loop.router.detours.is_active
+        self._observed.has_detoured |= self._client._loop.router.write_order.is_pinning
         for key in self._keys:
             partition = self._cluster.ring.partition_of(key)
             for node in set(self._replicas(key)) - {VICTIM}:

@@ -5,10 +5,10 @@ testing anything. Each probe returns a list that gets an entry whenever its situ
 """
 
 from kvctl.client.client import Client
-from kvctl.client.detours import Detours
 from kvctl.client.hedging import HEDGE_AFTER_S
 from kvctl.client.slow_nodes import PROMPT_S, SlowNodeDetector
 from kvctl.client.timeouts import TimeoutHandler
+from kvctl.client.write_order import WriteOrder
 from tests.support.probes import probe
 
 
@@ -32,7 +32,7 @@ def older_fence_expires_after_a_recovery(patch):
     def occurs(loop, now):
         return any(
             now >= fence.expires_at and _has_recovered_since(loop, fence)
-            for fence in loop._fences.by_request.values()
+            for fence in loop.router.write_order.fences.values()
         )
 
     return probe(patch, TimeoutHandler, "_expire_fences", occurs)
@@ -53,17 +53,17 @@ def hedge_is_due_before_the_verdict(patch):
 
 
 def unanswered_writes_of_a_key_are_at_different_nodes(patch):
-    def occurs(detours, pending, replicas):
-        earlier = [write for write in detours._pinned.get(pending.key, ()) if write is not pending]
+    def occurs(order, pending, replicas):
+        earlier = [write for write in order._pinned.get(pending.key, ()) if write is not pending]
         nodes = {write.node for write in earlier if not write.done}
         return pending.writes and sum(replica.name in nodes for replica in replicas) > 1
 
-    return probe(patch, Detours, "preferred", occurs)
+    return probe(patch, WriteOrder, "pinned_to", occurs)
 
 
 def batch_starts_during_a_topology_refresh(patch):
     def occurs(client, *_, **__):
-        refresher, slow_nodes = client._loop.refresher, client._loop.router.detours._slow_nodes
+        refresher, slow_nodes = client._loop.refresher, client._loop.router.detours.slow_nodes
         return slow_nodes and refresher.is_current and not refresher.last_request.done
 
     return probe(patch, Client, "batch", occurs)

@@ -1,13 +1,15 @@
 """Tests for the choice of a substitute for a slow node, and for the keys that must not move."""
 
+from random import Random
 from unittest.mock import Mock
 
 import pytest
 
 from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome
 from kvctl.client.connection import Connection
-from kvctl.client.detours import Detours
 from kvctl.client.request import PendingGet, PendingPage, PendingPut
+from kvctl.client.routing import Router
+from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, PutKind
 
 
@@ -20,8 +22,8 @@ def replicas():
 
 
 @pytest.fixture
-def detours():
-    return Detours({"n1": "a", "n2": "a", "n3": "a"})
+def router():
+    return Router(ClusterConfig(tuple(map(NodeSpec, ("n1", "n2", "n3")))), None, Random(1))
 
 
 def put(key=b"k", **fields):
@@ -51,69 +53,69 @@ def names(connections):
         ({"n1", "n2", "n3"}, ["n1", "n2", "n3"]),
     ],
 )
-def test_slow_replica_is_replaced_by_the_first_prompt_one(detours, replicas, slow, preferred):
-    detours.update(slow, ())
-    assert names(detours.preferred(put(), replicas)) == preferred
+def test_slow_replica_is_replaced_by_the_first_prompt_one(router, replicas, slow, preferred):
+    router.set_slow_nodes(slow, ())
+    assert names(router.preferred(put(), replicas)) == preferred
 
 
-def test_substitute_is_healthy(detours, replicas):
+def test_substitute_is_healthy(router, replicas):
     replicas[1].mark_silent()
-    detours.update({"n1"}, ())
-    assert detours.preferred(put(), replicas)[0].name == "n3"
+    router.set_slow_nodes({"n1"}, ())
+    assert router.preferred(put(), replicas)[0].name == "n3"
 
 
 @pytest.mark.parametrize(("dcs", "first"), [("aba", "n3"), ("abb", "n1")])
-def test_substitute_is_in_the_same_data_center(replicas, dcs, first):
-    detours = Detours(dict(zip(names(replicas), dcs, strict=True)))
-    detours.update({"n1"}, ())
-    assert detours.preferred(put(), replicas)[0].name == first
+def test_substitute_is_in_the_same_data_center(router, replicas, dcs, first):
+    router.add_node_dcs(dict(zip(names(replicas), dcs, strict=True)))
+    router.set_slow_nodes({"n1"}, ())
+    assert router.preferred(put(), replicas)[0].name == first
 
 
-def test_scans_and_linearizable_keys_take_no_detour(detours, replicas):
-    detours.update({"n1"}, ())
+def test_scans_and_linearizable_keys_take_no_detour(router, replicas):
+    router.set_slow_nodes({"n1"}, ())
     page = PendingPage(Mock(), ClientScan(1, 0, b"", b"", 1, 0), b"", 0.0, 1.0, 1.0)
     for request in (page, put(is_linearizable=True)):
-        assert detours.preferred(request, replicas) == tuple(replicas)
+        assert router.preferred(request, replicas) == tuple(replicas)
 
 
-def test_only_a_later_write_of_the_key_follows_an_unanswered_write(detours, replicas):
+def test_only_a_later_write_of_the_key_follows_an_unanswered_write(router, replicas):
     earlier = put(node="n1")
-    detours.update({"n1"}, [earlier, get(node="n3")])
-    assert names(detours.preferred(put(), replicas)) == ["n1"]
+    router.set_slow_nodes({"n1"}, [earlier, get(node="n3")])
+    assert names(router.preferred(put(), replicas)) == ["n1"]
     for request in (get(), put(b"other"), earlier):
-        assert names(detours.preferred(request, replicas)) == ["n2", "n3"]
+        assert names(router.preferred(request, replicas)) == ["n2", "n3"]
     earlier.done = True
-    assert names(detours.preferred(put(), replicas)) == ["n2", "n3"]
+    assert names(router.preferred(put(), replicas)) == ["n2", "n3"]
 
 
-def test_key_stays_with_the_substitute_until_it_has_no_write_in_flight(detours, replicas):
-    detours.pin(put())
-    assert detours.is_active is False
-    detours.update({"n1"}, ())
+def test_key_stays_with_the_substitute_until_it_has_no_write_in_flight(router, replicas):
+    router.write_order.pin(put())
+    assert router.write_order.is_pinning is False
+    router.set_slow_nodes({"n1"}, ())
     first, second = put(node="n2"), put(node="n2")
-    detours.pin(first)
-    detours.update(set(), [first, put(b"other", node="n3")])
-    assert names(detours.preferred(put(b"other"), replicas)) == ["n1", "n2", "n3"]
-    detours.pin(second)
+    router.write_order.pin(first)
+    router.set_slow_nodes(set(), [first, put(b"other", node="n3")])
+    assert names(router.preferred(put(b"other"), replicas)) == ["n1", "n2", "n3"]
+    router.write_order.pin(second)
     first.done = True
-    assert detours.is_active and names(detours.preferred(put(), replicas)) == ["n2"]
-    detours.update(set(), ())
-    assert not detours.is_active
-    assert names(detours.preferred(put(), replicas)) == ["n1", "n2", "n3"]
+    assert router.write_order.is_pinning and names(router.preferred(put(), replicas)) == ["n2"]
+    router.set_slow_nodes(set(), ())
+    assert not router.write_order.is_pinning
+    assert names(router.preferred(put(), replicas)) == ["n1", "n2", "n3"]
 
 
-def test_redirected_write_learns_where_the_newest_one_of_its_key_is_in_flight(detours):
+def test_redirected_write_learns_where_the_newest_one_of_its_key_is_in_flight(router):
     older, newer = rerouted_put("n2"), rerouted_put("n3")
     for write in (older, newer, put(node="n1")):
-        detours.pin(write)
-    assert detours.rerouted_to(put()) == "n3"
-    assert detours.rerouted_to(get()) is None
-    assert detours.rerouted_to(put(b"other")) is None
+        router.write_order.pin(write)
+    assert router.write_order.rerouted_to(put()) == "n3"
+    assert router.write_order.rerouted_to(get()) is None
+    assert router.write_order.rerouted_to(put(b"other")) is None
     newer.done = True
-    assert detours.rerouted_to(put()) == "n2"
+    assert router.write_order.rerouted_to(put()) == "n2"
 
 
-def test_detours_cost_nothing_while_no_node_is_slow(detours):
+def test_detours_cost_nothing_while_no_node_is_slow(router):
     in_flight = Mock(spec=[])  # Iterating over it would raise.
-    detours.update(set(), in_flight)
-    assert not detours.is_active
+    router.set_slow_nodes(set(), in_flight)
+    assert not router.write_order.is_pinning

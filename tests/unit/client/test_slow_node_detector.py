@@ -113,7 +113,7 @@ class Loop:
 
     @property
     def is_slow(self):
-        return "n2" in self.router.detours._slow_nodes
+        return "n2" in self.router.detours.slow_nodes
 
 
 @pytest.fixture
@@ -261,7 +261,7 @@ def test_each_stalled_node_is_compared_on_its_own_schedule():
     loop.latency_s["n4"] = inf
     loop.make_slow().send("n4")
     loop.sweep(4)
-    assert loop.router.detours._slow_nodes == {"n2", "n4"}
+    assert loop.router.detours.slow_nodes == {"n2", "n4"}
 
 
 # ---------------------------------------------------------------- the health checks
