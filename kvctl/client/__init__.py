@@ -37,7 +37,8 @@ Internal modules, in the order in which a request passes through them:
   `topology_refresh` keeps its topology and connections current.
 * `slow_nodes`: finds the nodes that keep requests waiting. `detours` sends new requests around
   them, and `hedging` sends an overdue read to a second node.
-* `primary_search`: finds a coordinator that reaches a quorum of a key's primary replicas.
+* `primary_search`: finds a coordinator that reaches a quorum of a key's primary replicas, by
+  asking the nodes with `reachability`.
 * `stale_reads`: falls back on the reachable primaries if a get with `allow_stale` has no quorum.
 * `connection`: queues the requests for one node, and tracks its health.
 * `environment`: the interfaces to the clocks, randomness and network. `zmq_transport` implements

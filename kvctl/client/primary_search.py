@@ -24,13 +24,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import inf
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from kvctl.client.attempts import AttemptOutcome
+from kvctl.client.reachability import ask_reachable, read_answer
 from kvctl.client.request import Pending
-from kvctl.client.routing import Router
-from kvctl.client.topology_refresh import TopologyRefresher
-from kvctl_node.protocol.client_messages import ClientPut, Failed, FailureCause
+from kvctl.client.topology_refresh import RefreshLoop
+from kvctl_node.protocol.client_messages import ClientPut, Failed
 from kvctl_node.protocol.primary_quorums import PrimaryQuorum, count_shortfall
 
 WAIT_S = 0.5
@@ -43,13 +43,6 @@ WAIT_SHARE = 0.25
 """The largest fraction of its remaining time that a request spends on the search."""
 LEFT_MIN_S = 0.1
 """The time that a request has left after the search, however short its timeout is."""
-
-
-class SearchLoop(Protocol):
-    """The part of the request loop that `PrimarySearch` uses."""
-
-    refresher: TopologyRefresher
-    router: Router
 
 
 @dataclass
@@ -85,7 +78,7 @@ class _Search(NamedTuple):
 class PrimarySearch:
     """The reports that one client has collected, and the requests that are waiting for them."""
 
-    def __init__(self, loop: SearchLoop, assign: Callable[[Pending, float], None]) -> None:
+    def __init__(self, loop: RefreshLoop, assign: Callable[[Pending, float], None]) -> None:
         """`assign` starts the next attempt of a request."""
         self._loop, self._assign = loop, assign
         self._reports: dict[str, _Report] = {}
@@ -195,14 +188,13 @@ class PrimarySearch:
                 connection.on_timeout(report.asked_at)
         if now >= report.asked_at + LIFETIME_S / 2:
             report.asked_at = now
-            self._loop.refresher.ask_reachable(node, now, partial(self._on_report, report))
+            ask_reachable(self._loop, node, now, partial(self._on_report, report))
         return report
 
     def _on_report(self, report: _Report, check: Pending) -> None:
-        reply = check.reply
-        if isinstance(reply, Failed):
-            report.reachable, report.is_silent = frozenset(reply.reachable), False
-            report.is_disk_full = reply.cause == FailureCause.DISK_FULL
+        if (answer := read_answer(check)) is not None:
+            report.reachable, report.is_silent = answer.reachable, False
+            report.is_disk_full = answer.is_disk_full
             if check.started_at >= self._running_since:
                 report.round_trip_s = check.finished_at - check.started_at
         elif check.started_at > report.as_of:

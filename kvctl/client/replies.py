@@ -1,14 +1,15 @@
 """How the request loop handles replies: it completes a request, or retries a rejected one."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
 from kvctl.client.outcome import is_retryable, rejection_error
 from kvctl.client.read_window import SMALL_BYTES
-from kvctl.client.request import Pending, PendingGet, PendingRead
+from kvctl.client.request import Pending, PendingGet
+from kvctl.client.topology_refresh import RefreshLoop
 from kvctl_node.errors import FailureKind, ProtocolError
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
@@ -172,7 +173,7 @@ class ReplyHandler(Dispatcher):
         if self._search is None:
             from kvctl.client.primary_search import PrimarySearch  # noqa: PLC0415 - keeps `kvctl get` fast
 
-            self._search = PrimarySearch(self, self._assign)
+            self._search = PrimarySearch(cast(RefreshLoop, self), self._assign)
         self._search.begin(pending, redirect, now)
 
     def _on_redirect(self, pending: Pending, redirect: Failed, now: float) -> None:
@@ -220,12 +221,8 @@ class ReplyHandler(Dispatcher):
 
 
 def _proves_responsive(connection: Connection, pending: Pending, reply: ClientReply) -> bool:
-    """Return whether a response to `pending` shows that the node serves data requests in time.
-
-    The reads of `slow_nodes` are left out. They never time out, so a response can be very late.
-    So are the questions of `primary_search`, which a node with a slow disk also answers.
-    """
-    if type(pending) is PendingRead or (pending.needs_primaries and not pending.key):
+    """Return whether a response to `pending` shows that the node serves data requests in time."""
+    if not pending.shows_responsiveness:
         return False
     if type(reply) is Failed:
         # Only a health check is meant to arrive after its deadline.

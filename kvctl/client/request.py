@@ -99,6 +99,8 @@ class Pending(msgspec.Struct, eq=False):
     """Whether an attempt that got no response may have changed data."""
     is_update: ClassVar[bool] = False
     """Whether this is an update of a counter or a set, which must not be resent."""
+    shows_responsiveness: ClassVar[bool] = True
+    """Whether a response to this kind of request can end a node's silence."""
 
     driver: Driver
     request: ClientRequest
@@ -496,13 +498,19 @@ class PendingHealthCheck(Pending):
 
 
 class PendingRead(PendingHealthCheck):
-    """A read that the client sends to one node for its own purposes. Any response completes it."""
+    """A read that the client sends to one node for its own purposes. Any response completes it.
+
+    It never times out, so the response can be very late.
+    """
 
     answer = (GetDone, Failed)
+    shows_responsiveness = False
 
 
 class OutrunAttempt(PendingRead):
     """The unanswered attempt of a get that a hedge has completed."""
+
+    shows_responsiveness = True
 
     @property
     def is_movable(self) -> bool:

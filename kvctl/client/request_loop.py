@@ -86,7 +86,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             pending.follow_clock(self.clock)
         request_id = pending.request.id
         self._in_flight[request_id] = pending
-        if self.remembered is not None and type(pending) is not PendingHealthCheck:
+        if self.remembered is not None and not isinstance(pending, PendingHealthCheck):
             self.remembered.append(pending)
         write_order = self.router.write_order
         if write_order.fences and write_order.hold(pending):

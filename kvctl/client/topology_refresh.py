@@ -30,12 +30,10 @@ STALE_AFTER_S = 2 * TOPOLOGY_REFRESH_S
 REFRESH_AFTER_FAILURE_S = 0.25
 CHECK_INTERVAL_S = 1.0
 """Interval between health checks of an unresponsive node."""
-REACHABLE_TIMEOUT_S = 5.0
-"""The timeout of `ask_reachable`, which is as long as that of an ordinary request."""
 
 
 class RefreshLoop(Driver, Protocol):
-    """The part of the request loop that `TopologyRefresher` uses."""
+    """The part of the request loop with which the client sends requests of its own."""
 
     router: Router
 
@@ -127,14 +125,6 @@ class TopologyRefresher:
         request = ClientGet(self._loop.next_id(), key=b"", deadline_ms=0, may_redirect=True)
         self._loop.submit(
             PendingHealthCheck(self._loop, request, b"", now, ends, attempt_ends=ends, via=node)
-        )
-
-    def ask_reachable(self, node: str, now: float, on_done: Callable[[Pending], None]) -> None:
-        """Send a health check whose response lists the nodes that `node` can coordinate with."""
-        ends = now + REACHABLE_TIMEOUT_S
-        request = ClientGet(self._loop.next_id(), key=b"", deadline_ms=0, needs_primaries=True)
-        self._loop.submit(
-            PendingHealthCheck(self._loop, request, b"", now, ends, ends, node, on_done=on_done)
         )
 
     def apply_description(self, pending: Pending) -> None:

@@ -96,10 +96,15 @@ def is_futile_delete(request: ClientPut, plan: ReplicaPlan) -> bool:
     return not any(group.count_primaries(group.nodes) for group in plan.read_plan.quorum(1).groups)
 
 
-def report_reachable(here: CoordinatingNode, request: ClientGet, now: Instant) -> Failed:
-    """Return the response to a client that asks which nodes this one can coordinate with."""
+def is_reachability_query(request: ClientPut | ClientGet) -> bool:
+    """Return whether a client is asking which nodes this one can coordinate with."""
+    return type(request) is ClientGet and not request.key and request.needs_primaries
+
+
+def report_reachable(here: CoordinatingNode, request_id: int, now: Instant) -> Failed:
+    """Return the response to a reachability query."""
     return Failed(
-        request.id,
+        request_id,
         FailureKind.INVALID,
         "the key must not be empty",
         cause=FailureCause.OTHER if here.storage.has_space() else FailureCause.DISK_FULL,

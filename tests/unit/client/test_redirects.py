@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome
+from kvctl.client.reachability import ReachabilityQuery
 from kvctl.client.replies import _proves_responsive
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
@@ -133,8 +134,7 @@ def rejection(**fields: object) -> Failed:
         ({}, rejection(cause=FailureCause.DEADLINE_EXCEEDED), False),
         ({"key": b""}, rejection(cause=FailureCause.DEADLINE_EXCEEDED), True),  # a health check
         ({"key": b""}, rejection(redirect=True), False),
-        ({"key": b"", "needs_primaries": True}, rejection(), False),  # a search for primaries
-        ({"needs_primaries": True}, rejection(), True),
+        ({"shows_responsiveness": ReachabilityQuery.shows_responsiveness}, rejection(), False),
         ({"is_data_request": False}, rejection(), False),
         (
             {"attempts": NO_ATTEMPTS.add(Attempt("n1", AttemptOutcome.TIMED_OUT))},
@@ -150,7 +150,7 @@ def test_only_a_timely_response_to_a_data_request_ends_a_nodes_silence(
         "key": b"k",
         "is_data_request": True,
         "attempts": NO_ATTEMPTS,
-        "needs_primaries": False,
+        "shows_responsiveness": True,
     }
     pending = SimpleNamespace(**usual | request_fields)
     assert _proves_responsive(SimpleNamespace(name="n1"), pending, reply) == proves
