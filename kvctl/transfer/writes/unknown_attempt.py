@@ -5,8 +5,8 @@ that attempt instead of creating a sibling, a caller first reads all replicas (`
 If that replica has failed in the meantime, the read cannot see the attempt (`may_have_missed`).
 """
 
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence, Set
+from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.client import Client, GetResult, Pending
 from kvctl.client.results import stored_object
@@ -52,6 +52,50 @@ class UnknownAttempt:
         self.was_read = any(stored.context.covers(*dot) for dot in self._dots)
 
 
+class Placement(NamedTuple):
+    """The nodes that can store a key, and what the client knows about them."""
+
+    primaries: Set[str]
+    fallbacks: Set[str]
+    """All other members."""
+    down: Set[str]
+    """The fallback nodes that have not reported their status."""
+    with_hints: Set[str]
+    """The nodes that have reported undelivered hints."""
+
+
+def unread_holders(attempt: UnknownAttempt, replied: Set[str], placement: Placement) -> Set[str]:
+    """Return the possible holders of an attempt, minus the nodes that a read has heard from.
+
+    A write is stored on its coordinator before any other node, so a read that includes every
+    possible coordinator cannot miss it. A receiver coordinates the write itself if it serves the
+    key, as a primary does and as any node that replied to the read did. Otherwise, it forwards it.
+    """
+    accepted = attempt.receivers - attempt.rejected_by
+    if attempt.receivers <= replied or accepted <= placement.primaries:
+        return accepted - replied
+    return _forwarding_targets(attempt, replied, placement) - replied
+
+
+def _forwarding_targets(
+    attempt: UnknownAttempt, replied: Set[str], placement: Placement
+) -> Set[str]:
+    """Return the nodes that may still hold a forwarded write as its coordinator.
+
+    A client turns to a forwarder only after the primaries that it can reach. If those are the ones
+    that replied to the read, the write and the read had the same plan, unless a fallback node has
+    failed since.
+    """
+    primaries, fallbacks = placement.primaries, placement.fallbacks
+    has_same_plan = primaries & replied == primaries & attempt.receivers
+    if not primaries <= replied:
+        return placement.down if has_same_plan else primaries | fallbacks
+    if not attempt.was_read:  # No primary has it, so a fallback node may have replaced one.
+        return fallbacks | attempt.receivers
+    # A fallback node holds a write only until it has delivered its hints.
+    return set() if has_same_plan else placement.down | (fallbacks & placement.with_hints)
+
+
 class AttemptFinder:
     """The reads that precede one round of retries. Some node must reach a write quorum."""
 
@@ -86,28 +130,19 @@ class AttemptFinder:
         return reads
 
     def may_have_missed(self, result: GetResult, attempt: UnknownAttempt) -> bool:
-        """Return whether a read may have missed an attempt.
+        """Return whether a read has left out a node that may hold an attempt.
 
-        A write is stored first on its coordinator, which is normally one of the receivers. A client
-        turns to other nodes if the primary replicas are down or silent, and such a node forwards
-        the write to a primary or to a fallback node. Raise `StoreError` if no node responds.
+        Raise `StoreError` if no node responds.
         """
-        receivers, replied = attempt.receivers, set(result.replied)
-        if receivers <= replied:
-            return False
+        replied, status = set(result.replied), self._nodes.status
+        if attempt.receivers <= replied:
+            return False  # The topology is not needed.
         self._topology = self._topology or self._client.describe()
         primaries = set(self._topology.owners_of(result.key))
-        if receivers - attempt.rejected_by <= primaries & replied:
-            return False
-        fallbacks, status = set(self._topology.members) - primaries, self._nodes.status
-        has_no_hints = all(name in status and not status[name].hints for name in fallbacks)
-        if attempt.was_read and primaries <= replied and has_no_hints:
-            return False  # Only the primaries can hold the write, and all of them were read.
-        if primaries & replied != primaries & receivers:
-            return True  # A primary has failed, or has taken over from a fallback node.
-        if primaries <= replied:
-            return not attempt.was_read  # A fallback may have replaced a primary that is back.
-        return not fallbacks <= status.keys()
+        fallbacks = set(self._topology.members) - primaries
+        with_hints = {name for name in status if status[name].hints}
+        placement = Placement(primaries, fallbacks, fallbacks - status.keys(), with_hints)
+        return bool(unread_holders(attempt, replied, placement))
 
     def confirming_read(self, result: GetResult) -> GetOptions | None:
         """Return the options of a read that proves that a write quorum holds what it returns.
