@@ -52,7 +52,7 @@ class KeyCleanup:
             f"{self._prefix!r}: {reason}"
         )
 
-    def _delete(self, groups: list[Sequence[str]], stop: threading.Event) -> None:
+    def _delete(self, groups: list[tuple[str, ...]], stop: threading.Event) -> None:
         failures = 0
         while groups and not stop.is_set():
             try:
