@@ -1,10 +1,11 @@
-"""Tests that a memtable accounts for batched and single puts alike."""
+"""Tests that a memtable accounts for batched and single puts alike, and scans in key order."""
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvctl_node.ports import Record
 from kvctl_node.storage.memtable import Memtable
+from kvctl_node.storage.sstable.block import encode_sort_keys
 from tests.support.placing import place_keys
 
 KEYS = st.lists(st.binary(min_size=1, max_size=3), unique=True)
@@ -31,3 +32,19 @@ def test_batched_and_single_puts_give_same_memtable(
         single.put(*position, new_record)
     assert batched.memory_bytes == single.memory_bytes
     assert list(batched.batches()) == list(single.batches())
+
+
+@given(rounds=st.lists(KEYS, min_size=2, max_size=4))
+@example(rounds=[[b"m"], [b"a"]])
+def test_every_scan_merges_the_new_keys_with_those_of_earlier_scans(
+    rounds: list[list[bytes]],
+) -> None:
+    memtable, stored = Memtable(1), set[bytes]()
+    [start], [stop] = encode_sort_keys(0, [b""]), encode_sort_keys(1, [b""])
+    for keys in rounds:
+        for key in keys:
+            memtable.put(0, key, record(1))
+        stored.update(keys)
+        scanned = [key for sort_keys, _ in memtable.scan(start, stop) for key in sort_keys]
+        assert scanned == encode_sort_keys(0, sorted(stored))
+        assert all(memtable.may_contain_prefix(0, key) for key in stored)
