@@ -3,6 +3,7 @@
 Settings are stored on disk so that `kvctl up` can restart a gateway.
 """
 
+import re
 import socket
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
@@ -18,6 +19,7 @@ from kvctl_node.storage.disk import durable_file
 
 HOST: Final = "127.0.0.1"
 REDIS_PORT: Final = 6379
+_OWN_DESCRIPTOR: Final = re.compile(r"/dev/stdin\Z|/(dev|proc/self)/fd/")
 SECRET_BYTES_MAX = 1024 * 1024
 BACKLOG: Final = 511
 
@@ -87,8 +89,17 @@ def listen(port: int) -> socket.socket:
 
 
 def read_secret(path: Path, noun: str) -> bytes:
-    """Return the first line of a password or token file. Raise `ConfigError` if it has none."""
+    """Return the first line of a password or token file. Raise `ConfigError` if it has none.
+
+    Several processes read the file, so a pipe or one of this process's descriptors is rejected.
+    """
     try:
+        if _OWN_DESCRIPTOR.match(str(path)) or path.is_fifo() or path.is_char_device():
+            raise ConfigError(
+                f"{noun} file {path} must be a regular file, because the gateway reads it each "
+                "time that it starts",
+                hint=f"save the {noun} in a file that only you can read, and specify that file",
+            )
         with path.open("rb") as file:
             [first_line, *_] = file.readline(SECRET_BYTES_MAX + 1).splitlines() or [b""]
     except OSError as error:

@@ -1,5 +1,7 @@
 """Tests for the secrets of gateways, and the settings that Lua scripts require."""
 
+import os
+
 import pytest
 
 from kvctl.gateway import gateway_types
@@ -50,6 +52,19 @@ def test_a_missing_file_of_the_user_is_not_replaced_by_a_generated_password(tmp_
     with pytest.raises(ConfigError, match="gone") as raised:
         REDIS.check(REDIS.read_settings(directory))
     assert "--reset-auth" in raised.value.hint
+
+
+@pytest.mark.parametrize("kind", [REDIS, HTTP])
+def test_a_secret_that_only_this_process_could_read_is_rejected(tmp_path, kind):
+    reader, writer = os.pipe()
+    os.write(writer, b"secret\n")
+    os.close(writer)
+    os.mkfifo(tmp_path / "fifo")
+    (tmp_path / "file").write_text("secret\n")
+    with os.fdopen(reader), (tmp_path / "file").open() as file:
+        for path in (f"/dev/fd/{reader}", f"/dev/fd/{file.fileno()}", str(tmp_path / "fifo")):
+            with pytest.raises(ConfigError, match="must be a regular file"):
+                kind.check(kind.with_secret_file(kind.settings_type(), path))
 
 
 @pytest.mark.parametrize(("lupa", "error"), [(None, InvalidRequestError), ("found", ConfigError)])
