@@ -6,6 +6,12 @@ from typing import NamedTuple
 from kvctl.errors import LastCopyError
 from kvctl.text.plural import pluralize
 
+UNACKNOWLEDGED = (
+    "those versions did not reach a write quorum, so they were never acknowledged, unless a write "
+    "used a lower W than the cluster's"
+)
+"""What a refusal adds if the last copies are of writes that failed or were still in flight."""
+
 
 class DataLossEstimate(NamedTuple):
     """The consequences of force-removing a set of nodes."""
@@ -30,6 +36,8 @@ class DataLossEstimate(NamedTuple):
 
     None if the disks were not compared, in which case any lost token range counts as a last copy.
     """
+    is_unacknowledged: bool = False
+    """Whether it is certain that none of those versions reached the cluster's write quorum."""
 
     @property
     def needs_force(self) -> bool:
@@ -57,8 +65,9 @@ class DataLossEstimate(NamedTuple):
     def reject_loss(self) -> None:
         """Raise `LastCopyError` if the removal may discard the last copy of some data."""
         if self.needs_force:
+            problem = "this change may discard the last copy of some data"
             raise LastCopyError(
-                "this change may discard the last copy of some data",
+                f"{problem}; {UNACKNOWLEDGED}" if self.is_unacknowledged else problem,
                 hint="if a node still has its disk, start it and remove it without --lost; "
                 "otherwise add --force (in Python, `force=True`) to accept the data loss",
             )

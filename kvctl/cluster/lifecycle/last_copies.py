@@ -18,6 +18,7 @@ from kvctl.cluster.lifecycle.erasures import record_erasure
 from kvctl.cluster.lifecycle.unique_versions import VersionSearch
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
+from kvctl.engine.loss_estimate import UNACKNOWLEDGED
 from kvctl.errors import LastCopyError
 from kvctl.paths.selection import is_temporary_home
 from kvctl.text.command_hints import Remedy
@@ -49,8 +50,9 @@ RangeHashes = set[tuple[int, str]]
 def reject_last_copies(state: LockedState, names: Collection[str]) -> None:
     """Raise `LastCopyError` if wiping these nodes of a persistent cluster may lose data."""
     if not is_temporary_home(state.directory.home) and has_last_copies(state, names):
+        problem = f"wiping {summarize_list(names)} may erase the last copy of some data"
         raise LastCopyError(
-            f"wiping {summarize_list(names)} may erase the last copy of some data",
+            f"{problem}; {UNACKNOWLEDGED}" if keeps_acknowledged_writes(state, names) else problem,
             hint=Remedy(
                 "if other replicas exist, start them and run {}; otherwise add --force (in "
                 "Python, `force=True`) to accept the data loss",
@@ -85,6 +87,22 @@ def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
         return True
     is_known = all(stores.can_open(name) and name not in search.unreadable for name in discarded)
     return not is_known and _would_lose_write_quorum(state, stores, remaining)
+
+
+def keeps_acknowledged_writes(state: LockedState, names: Collection[str]) -> bool:
+    """Return True if every write that reached a write quorum is certain to be on another node.
+
+    Only nodes that respond count, because they are the only ones whose records are certain to have
+    been compared. If the topology has changed since one of `names` last responded, the rest of a
+    write quorum may have been force-removed.
+    """
+    stores = _Stores(state)
+    epochs = {name: snapshot.ring_epoch for name, snapshot in stores.snapshots.items()}
+    newest = max(epochs.values(), default=0)
+    if any(epochs.get(name, state.run.node(name).ring_epoch) < newest for name in names):
+        return False
+    remaining = [name for name in epochs if name not in names and name not in state.removals]
+    return not _would_lose_write_quorum(state, stores, remaining)
 
 
 def _would_lose_write_quorum(state: LockedState, stores: _Stores, remaining: Sequence[str]) -> bool:

@@ -75,6 +75,10 @@ class Deployment(ABC):
         """Return whether these nodes may hold the last copy of some data, or None if unchecked."""
         return None
 
+    def keeps_acknowledged_writes(self, names: Sequence[str]) -> bool:
+        """Return True if every write that reached a write quorum is known to be on another node."""
+        return False
+
     def record_history(self, step: Step) -> None:  # noqa: B027 - a simulation keeps no history
         """Add the events of a step to the cluster's own log."""
 

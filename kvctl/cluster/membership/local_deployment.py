@@ -16,7 +16,11 @@ import msgspec
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.history.recorder import History, Step, now_ms
 from kvctl.cluster.lifecycle.data_safety import save_losing_disk
-from kvctl.cluster.lifecycle.last_copies import has_last_copies, report_loss_to_watches
+from kvctl.cluster.lifecycle.last_copies import (
+    has_last_copies,
+    keeps_acknowledged_writes,
+    report_loss_to_watches,
+)
 from kvctl.cluster.lifecycle.nodes import (
     record_identity,
     save_overruled_disks,
@@ -94,6 +98,10 @@ class LocalDeployment(Deployment):
         if is_temporary_home(self._directory.home):  # A test or a demo may lose data on purpose.
             return None
         return has_last_copies(LockedState(self._directory, self.config, self._caller), names)
+
+    def keeps_acknowledged_writes(self, names: Sequence[str]) -> bool:
+        state = LockedState(self._directory, self.config, self._caller)
+        return keeps_acknowledged_writes(state, names)
 
     def record_history(self, step: Step) -> None:
         History(self._directory, self._caller.warn).record(step)

@@ -130,7 +130,10 @@ class Members:
             overruling = find_overruling(self._cluster, nodes, wanted)
         if overruling:  # It always needs force, and keeps the other side's disks for recovery.
             return cost._replace(details=(*cost.details, overruling.warning))
-        return cost._replace(has_last_copies=self._cluster.has_last_copies(wanted.leaving))
+        cost = cost._replace(has_last_copies=self._cluster.has_last_copies(wanted.leaving))
+        if cost.has_last_copies and self._cluster.keeps_acknowledged_writes(wanted.leaving):
+            return cost._replace(is_unacknowledged=True)
+        return cost
 
     def begin(
         self, wanted: MembershipChange, *, version: str | None = None, timeout_s: float = 30.0

@@ -7,12 +7,15 @@ from contextlib import nullcontext
 import pytest
 
 import kvctl
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.lifecycle import unique_versions
 from kvctl.cluster.membership.manager import Members
+from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ExitCode
 from kvctl.paths.selection import mark_as_temporary
+from kvctl_node.config.forced_removals import ForcedRemoval
 from tests.cli.cli_run import Command
 
 
@@ -168,6 +171,46 @@ def test_disks_that_are_merely_behind_need_no_force(monkeypatch: pytest.MonkeyPa
         assert not needs_force("put old 1 -w all", "put gone 1 -w all", "kill n1 n2")
         assert not needs_force("put old 2", "put new 1", "del gone")
         assert not needs_force("wipe n1 n2 --no-wait")
+
+
+def test_the_disk_of_a_force_removed_node_is_not_a_remaining_copy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with kvctl.Cluster(nodes=3) as cluster:
+        assert not commands(cluster, monkeypatch)("kill n3", "put k v", "kill n1 n2")
+        engine = BuiltinEngine(EngineOptions(cluster.name, home=cluster.home))
+        assert not engine.has_last_copies("n1"), "n2 has the write"
+        cluster.directory.save_removals({"n2": ForcedRemoval(epoch=1)})
+        with pytest.raises(kvctl.LastCopyError):
+            cluster.wipe("n1")
+
+
+def refusals(monkeypatch: pytest.MonkeyPatch, node: str) -> list[str]:
+    """Return the error of each command that would discard a node's disk."""
+    lines = (f"node replace {node} --lost --plan", f"node rm {node} --lost", f"wipe {node}")
+    messages = [
+        Command(monkeypatch)(*line.split(), "-o", "json").error["message"] for line in lines
+    ]
+    assert all("last copy" in message for message in messages)
+    return messages
+
+
+def test_a_refusal_says_if_the_last_copies_were_never_acknowledged(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with kvctl.Cluster(nodes=4, mode="strict") as cluster:
+        run = commands(cluster, monkeypatch)
+        node, second, _ = Command(monkeypatch)("where", "k", "-o", "json").document["primaries"]
+        assert not run("put k v -w all", f"link {node}>* --kind put")
+        failed = Command(monkeypatch)("put", "k", "w", "--blind", "--via", node, "--timeout", "1s")
+        assert failed.code == ExitCode.INDETERMINATE
+        assert not run(f"kill {node}")
+        assert all("never acknowledged" in text for text in refusals(monkeypatch, node))
+        assert not run("config set w=1")
+        assert not any("acknowledged" in text for text in refusals(monkeypatch, node))
+        assert not run("config set w=2", f"kill {second}")
+        with pytest.raises(kvctl.LastCopyError, match="some data$"):
+            cluster.wipe(node)
 
 
 @pytest.mark.ci
