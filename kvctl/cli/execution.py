@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from kvctl.cli.context import Invocation
 from kvctl.cli.diagnosis import diagnose_unreachable, name_the_cause
 from kvctl.cli.parameters import RawValues
-from kvctl.cli.parsing import Command
+from kvctl.cli.parsing import Command, apply_rules
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError, ExitCode
@@ -66,6 +66,7 @@ def _run(
         with _lock_timeout(options.timeout):
             if command.needs is not None and command.unless not in given:
                 _require_support(command, invocation, given)
+            apply_rules(command.validators, {"run": invocation, **values})
             return command.function(invocation, **values)
     except (ClusterUnreachableError, UnavailableError, IndeterminateError) as error:
         if (used := invocation.used_engine) is None:

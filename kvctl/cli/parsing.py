@@ -1,7 +1,7 @@
 """Parsing of a command line into the arguments of the command's function."""
 
 import inspect
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from functools import cache, cached_property
 from itertools import takewhile
 from typing import Any, get_type_hints
@@ -86,6 +86,23 @@ def wants_json(words: Sequence[str]) -> bool:
 OptionParser = Callable[[str, list[str], Iterable[Parameter], RawValues], list[str]]
 """A function like `extract_options`."""
 
+Rule = Callable[..., object]
+"""A function that raises `StoreError` if a command's arguments are invalid. See `registration`."""
+
+
+def rule_parameters(rule: Rule) -> tuple[str, ...]:
+    """Return the names of the command's parameters that a rule takes, which may include `run`."""
+    code = rule.__code__  # `inspect.signature` would evaluate the annotations.
+    return code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
+
+
+def apply_rules(rules: Iterable[Rule], values: Mapping[str, Any]) -> None:
+    """Call each rule with the values that it names. Skip a rule if one of them is missing."""
+    for rule in rules:
+        names = rule_parameters(rule)
+        if all(name in values for name in names):
+            rule(**{name: values[name] for name in names})
+
 
 class Command:
     """A registered command: its function, parameters and help text."""
@@ -103,6 +120,10 @@ class Command:
         """The diagram formats that the help and shell completion list for this command."""
         self.parser: OptionParser | None = None
         """The function to use instead of `extract_options`, which accepts options anywhere."""
+        self.validators: list[Rule] = []
+        """The rules that are applied before the function is called."""
+        self.prechecks: list[Rule] = []
+        """The rules that only a check without a cluster applies."""
         text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
         self.summary, _, self.description = text.partition("\n\n")
 
@@ -114,7 +135,8 @@ class Command:
         return f"{group} {self.name}".strip()
 
     @cached_property
-    def _groups(self) -> dict[str, type[Struct]]:
+    def groups(self) -> dict[str, type[Struct]]:
+        """The option groups, by the name of the function's parameter."""
         hints = get_type_hints(self.function)
         groups = {name: hint for name, hint in hints.items() if isinstance(hint, type(Struct))}
         return {**groups, "global_options": GlobalOptions}
@@ -125,8 +147,8 @@ class Command:
         hints = get_type_hints(self.function, include_extras=True)
         parameters: list[Parameter] = []
         for name, parameter in list(inspect.signature(self.function).parameters.items())[1:]:
-            if name in self._groups:
-                parameters += group_parameters(self._groups[name])
+            if name in self.groups:
+                parameters += group_parameters(self.groups[name])
             else:
                 is_argument = parameter.kind is not parameter.KEYWORD_ONLY
                 parameters.append(
@@ -220,10 +242,15 @@ class Command:
             if dash := self._find_dash(words):
                 raise InvalidRequestError(dash.message, hint=dash.hint) from error
             raise
-        for name, group in self._groups.items():
-            fields = values.keys() & group.__struct_fields__
-            values[name] = group(**{field: values.pop(field) for field in fields})
-        return values
+        return self.group_values(values)
+
+    def group_values(self, values: Mapping[str, Any]) -> dict[str, Any]:
+        """Collect the options of each group into its Struct. A missing option gets its default."""
+        grouped = dict(values)
+        for name, group in self.groups.items():
+            fields = grouped.keys() & group.__struct_fields__
+            grouped[name] = group(**{field: grouped.pop(field) for field in fields})
+        return grouped
 
     def reject_substituted_dash(self, words: list[str], given: RawValues) -> None:
         """Raise `InvalidRequestError` if an argument before `--` is a mistyped option.

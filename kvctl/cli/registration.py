@@ -1,13 +1,18 @@
-"""The `command` decorator, and the lookup of the commands that it has registered.
+"""The decorators that define a command, and the lookup of the commands that they have registered.
 
 A command function's first parameter receives the `Invocation`, and the others are parsed from the
 command line as described in `parameters`.
+
+The rules for those arguments that need no cluster are separate functions, marked with `validates`
+or `prechecks`, so that `kvctl run --check` can apply them without running the command. A rule names
+the command's parameters that it needs, and `run` for the `Invocation`. It must not depend on a
+cluster, a file or standard input, all of which an earlier step of a scenario may change.
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 
-from kvctl.cli.parsing import Command, OptionParser
+from kvctl.cli.parsing import Command, OptionParser, Rule
 from kvctl.cli.registry import COMMANDS
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
@@ -60,5 +65,32 @@ def command[CommandFunctionT: Callable[..., ExitCode | None]](
         definition.diagrams = DIAGRAM_FORMATS if diagrams is True else diagrams or ()
         _registered.append(definition)
         return function
+
+    return register
+
+
+def validates[RuleT: Rule](*functions: Callable[..., object]) -> Callable[[RuleT], RuleT]:
+    """Return a decorator for a rule that is applied before each of these commands runs."""
+    return _add_rule([_definition(function).validators for function in functions])
+
+
+def prechecks[RuleT: Rule](*functions: Callable[..., object]) -> Callable[[RuleT], RuleT]:
+    """Return a decorator for a rule that stands in for one that these commands apply as they run.
+
+    Such a rule calls the validation of the engine or the client, with a cluster that has whatever
+    the arguments name. A running command skips it, so that its errors describe the actual cluster.
+    """
+    return _add_rule([_definition(function).prechecks for function in functions])
+
+
+def _definition(function: Callable[..., object]) -> Command:
+    return next(registered for registered in _registered if registered.function is function)
+
+
+def _add_rule[RuleT: Rule](rule_lists: Sequence[list[Rule]]) -> Callable[[RuleT], RuleT]:
+    def register(rule: RuleT) -> RuleT:
+        for rules in rule_lists:
+            rules.append(rule)
+        return rule
 
     return register

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from kvctl.client import Client, connect
 from kvctl.cluster.hint_states import HintDiagnoser
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
-from kvctl.cluster.repair_sessions import compare, repair, repair_dc
+from kvctl.cluster.repair_sessions import check_repair_scope, compare, repair, repair_dc
 from kvctl.cluster.slow_motion import timeout_clause
 from kvctl.engine.base import Engine
 from kvctl.engine.node_selectors import check_names
@@ -26,7 +26,6 @@ from kvctl.text.node_names import sorted_by_name, split_list, summarize_list
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl_node.config.data_centers import unknown_dc_error
-from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
     FAULTS,
     HANDOFF,
@@ -146,11 +145,7 @@ class Replicas:
         """
         rows: Rows = {}
         with self._admin_client() as admin:
-            if dc and nodes:
-                raise InvalidRequestError(
-                    "--dc cannot be combined with node names",
-                    hint="omit the node names; --dc repairs every node in the data center",
-                )
+            check_repair_scope(nodes, dc)
             if dc:
                 progress = repair_dc(admin, dc, self._replica_sets(admin, dc), timeout_s=timeout_s)
             else:

@@ -36,6 +36,21 @@ Pair = tuple[str, str]
 ReplicaSet = Sequence[str]
 
 
+def check_pair(node: str, peer: str) -> None:
+    """Raise `InvalidRequestError` unless a comparison names two nodes."""
+    if node == peer:
+        raise InvalidRequestError(f"cannot compare {node} with itself")
+
+
+def check_repair_scope(nodes: Sequence[str], dc: str) -> None:
+    """Raise `InvalidRequestError` if a repair names both nodes and a data center."""
+    if dc and nodes:
+        raise InvalidRequestError(
+            "--dc cannot be combined with node names",
+            hint="omit the node names; --dc repairs every node in the data center",
+        )
+
+
 def compare(
     nodes: AdminClient, node: str, peer: str, partition: int | None, *, timeout_s: float | None
 ) -> Iterator[Rows]:
@@ -43,8 +58,7 @@ def compare(
 
     Raises `InvalidRequestError`, `ClusterUnreachableError` or `WaitTimeoutError`.
     """
-    if node == peer:
-        raise InvalidRequestError(f"cannot compare {node} with itself")
+    check_pair(node, peer)
     session = nodes.query_one(node, MERKLE, CompareRequest(peer, partition)).session
     tracker = _SessionTracker(nodes, {node: {peer: session}}, {})
     yield from tracker.until_finished(timeout_s)

@@ -13,7 +13,7 @@ import msgspec
 from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
-from kvctl.demos.cluster_fixture import Timing
+from kvctl.demos.cluster_fixture import Timing, reject_own_cluster_only
 from kvctl.demos.library import (
     COURSE,
     load_bundled_scenario,
@@ -23,7 +23,7 @@ from kvctl.demos.library import (
     write_exercises,
 )
 from kvctl.demos.mistakes import MISTAKES_MAX
-from kvctl.demos.play import run_scenario, run_scenario_in_lab
+from kvctl.demos.play import find_lab_mistakes, run_scenario, run_scenario_in_lab
 from kvctl.demos.scenario import Scenario, ScenarioError, check_scenario_file, load_scenario
 from kvctl.errors import ExitCode
 from kvctl.schemas.demos import ScenarioCheck
@@ -153,7 +153,8 @@ def run_file(
     inconclusive. See `kvctl help scenarios` for the file format. A scenario can run any program,
     even with --lab, so read it first.
 
-    --check starts nothing, and exits with code 1 if the file has any mistakes.
+    --check starts nothing, and exits with code 1 if the file has any mistakes or cannot run with
+    the other options, such as --lab.
 
     Examples:
       kvctl demo partition --show > mine.toml
@@ -163,7 +164,8 @@ def run_file(
       kvctl run mine.toml -o json | jq -r .verdict
     """
     if check:
-        return _check_file(run, file)
+        _reject_lab_options(run, in_lab=lab, is_presented=step or dashboard, timing=timing)
+        return _check_file(run, file, first_step=from_ or 1, on_dashboard=dashboard, in_lab=lab)
     scenario = load_scenario(file, runs_cleanup=run.options.cluster is not None)
     if dashboard:
         check_terminal()
@@ -178,8 +180,21 @@ def run_file(
     )
 
 
-def _check_file(run: Invocation, file: Path) -> ExitCode:
-    scenario, mistakes = check_scenario_file(file, runs_cleanup=True)
+def _check_file(
+    run: Invocation, file: Path, *, first_step: int, on_dashboard: bool, in_lab: bool
+) -> ExitCode:
+    scenario, found = check_scenario_file(file, runs_cleanup=True)
+    if scenario.steps:  # Otherwise, a mistake has hidden them.
+        with found.at():
+            _reject_other_engines(run, scenario, in_ui=in_lab or on_dashboard)
+        with found.at():
+            _reject_missing_step(scenario, first_step)
+        if run.options.cluster:
+            with found.at("own_cluster_only"):
+                reject_own_cluster_only(scenario)
+        if in_lab:
+            find_lab_mistakes(scenario, found)
+    mistakes = found.in_order()
     name = escape_unprintable(str(file))
     if run.out.is_json:
         run.out.json_line(msgspec.to_builtins(ScenarioCheck(name, mistakes)))
@@ -250,23 +265,9 @@ def _run_scenario(
     in_lab: bool = False,
     first_step: int = 1,
 ) -> ExitCode:
-    cluster = run.options.cluster
-    if in_lab and (by_step or on_dashboard or cluster or timing != "real"):
-        raise InvalidRequestError(
-            "--lab cannot be combined with --step, --dashboard, --timing or -c",
-            hint="omit those options; the lab simulates its own cluster and clock",
-        )
-    if scenario.other_engines and (in_lab or on_dashboard or cluster):
-        raise InvalidRequestError(
-            f"scenario {scenario.name!r} runs on more than one engine, "
-            "so it cannot use --lab, --dashboard or -c",
-            hint="omit those options to run it on temporary clusters",
-        )
-    if first_step > len(scenario.steps):
-        raise InvalidRequestError(
-            f"there is no step {first_step} in scenario {scenario.name!r}",
-            hint=f"pass --from a number between 1 and {len(scenario.steps)}",
-        )
+    _reject_lab_options(run, in_lab=in_lab, is_presented=by_step or on_dashboard, timing=timing)
+    _reject_other_engines(run, scenario, in_ui=in_lab or on_dashboard)
+    _reject_missing_step(scenario, first_step)
     scenario = scenario.narrated_from(first_step)
     try:
         result = (
@@ -275,7 +276,7 @@ def _run_scenario(
             else run_scenario(
                 scenario,
                 run.out,
-                cluster=cluster,
+                cluster=run.options.cluster,
                 timing=timing,
                 by_step=by_step,
                 start_timeout_s=run.wait_timeout_s,
@@ -290,3 +291,31 @@ def _run_scenario(
         verdict = {name: value for name, value in document.items() if name != "checks"}
         run.out.result(document, Table(()), [*document["checks"], verdict])
     return result.verdict.exit_code
+
+
+def _reject_lab_options(
+    run: Invocation, *, in_lab: bool, is_presented: bool, timing: Timing
+) -> None:
+    if in_lab and (is_presented or run.options.cluster or timing != "real"):
+        raise InvalidRequestError(
+            "--lab cannot be combined with --step, --dashboard, --timing or -c",
+            hint="omit those options; the lab simulates its own cluster and clock",
+        )
+
+
+def _reject_other_engines(run: Invocation, scenario: Scenario, *, in_ui: bool) -> None:
+    """Reject a scenario that needs a second cluster, if it has -c, --lab or --dashboard."""
+    if scenario.other_engines and (in_ui or run.options.cluster):
+        raise InvalidRequestError(
+            f"scenario {scenario.name!r} runs on more than one engine, "
+            "so it cannot use --lab, --dashboard or -c",
+            hint="omit those options to run it on temporary clusters",
+        )
+
+
+def _reject_missing_step(scenario: Scenario, first_step: int) -> None:
+    if first_step > len(scenario.steps):
+        raise InvalidRequestError(
+            f"there is no step {first_step} in scenario {scenario.name!r}",
+            hint=f"pass --from a number between 1 and {len(scenario.steps)}",
+        )

@@ -31,6 +31,7 @@ from kvctl_node.config import ClusterConfig, TimingConfig
 FAST_FACTOR = 4
 """The factor by which `fast` timing shortens gossip, failure detection and handoff intervals."""
 HOME_VARIABLE = "KVCTL_HOME"
+_OMIT_CLUSTER_HINT = "omit -c to run it on a temporary cluster"
 
 
 Timing = Literal["real", "fast"]
@@ -118,15 +119,19 @@ def fast_timing(timing: TimingConfig) -> TimingConfig:
     )
 
 
-def _check_compatible(scenario: Scenario, config: ClusterConfig) -> None:
-    spec, quorum = scenario.cluster, config.quorum
-    hint = "omit -c to run it on a temporary cluster"
+def reject_own_cluster_only(scenario: Scenario) -> None:
+    """Raise `ContradictionError` if the scenario can run on no existing cluster."""
     if scenario.own_cluster_only:
         raise ContradictionError(
             f"scenario {scenario.name!r} cannot run on an existing cluster: "
             "it destroys data or needs a fresh cluster",
-            hint=hint,
+            hint=_OMIT_CLUSTER_HINT,
         )
+
+
+def _check_compatible(scenario: Scenario, config: ClusterConfig) -> None:
+    reject_own_cluster_only(scenario)
+    spec, quorum, hint = scenario.cluster, config.quorum, _OMIT_CLUSTER_HINT
     if len(config.nodes) < spec.nodes:
         raise ContradictionError(
             f"scenario {scenario.name!r} needs {spec.nodes} nodes, "

@@ -110,7 +110,7 @@ def run_on_cluster(
 def run_in_process(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandResult:
     """Run a command in this process, on the named cluster."""
     with temporary_env(CLUSTER_VARIABLE, cluster):
-        return _capture(partial(main, _with_options(cluster, arguments)), stdin)
+        return _capture(partial(main, with_step_options(cluster, arguments)), stdin)
 
 
 def run_on_engine(engine: Engine, arguments: Sequence[str], stdin: bytes) -> CommandResult:
@@ -169,7 +169,7 @@ class RecordedCommand:
         self._is_program = runs_program(arguments)
         self._folder = TemporaryDirectory(prefix="kvctl-results-")
         self._results = Path(self._folder.name, "results")
-        self.argv = [*RECORDED_KVCTL, str(self._results), *_with_options(cluster, arguments)]
+        self.argv = [*RECORDED_KVCTL, str(self._results), *with_step_options(cluster, arguments)]
         self.environment = os.environ | {CLUSTER_VARIABLE: cluster}
         if self._is_program:
             self.limits = Limits(output_bytes=PROGRAM_OUTPUT_BYTES_MAX)
@@ -206,7 +206,8 @@ class RecordedCommand:
         self._folder.cleanup()
 
 
-def _with_options(cluster: str, arguments: Sequence[str]) -> list[str]:
+def with_step_options(cluster: str, arguments: Sequence[str]) -> list[str]:
+    """Return a step's arguments with the global options that every step gets."""
     # `check` ignores the environment variable and starts its own cluster unless it gets -c.
     selected = ("--cluster", cluster) if list(arguments[:1]) == ["check"] else ()
     return [*selected, *OUTPUT_OPTIONS, *arguments]

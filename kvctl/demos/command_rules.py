@@ -1,4 +1,4 @@
-"""Validation of a step's command line by the command's own parser, without running it.
+"""Validation of a step's command line by the command's own parser and rules, without running it.
 
 A variable that `let` sets is known only at run time. It stays in the arguments as `$name`, and any
 error that its value could avoid is left for the run to find.
@@ -9,12 +9,16 @@ from collections.abc import Sequence
 from kvctl.cli.app import UnknownCommandError, find_command
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command
+from kvctl.cli.precheck import engine_without_cluster, precheck
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import usage_hint
+from kvctl.demos.command_executor import with_step_options
 from kvctl.demos.shell_syntax import SHELL_HINT, find_shell_operator
 from kvctl.demos.step import Step
 from kvctl.demos.step_commands import is_endless
 from kvctl.demos.variables import Variables, variable_names
+from kvctl.engine.base import Engine
+from kvctl.paths import DEFAULT_CLUSTER, DEFAULT_ENGINE
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 
@@ -33,13 +37,18 @@ def check_command_line(step: Step, constants: Variables, *, will_run: bool) -> N
         names = {name for word in step.arguments for name in variable_names(word)}
         unknown = {name: f"${name}" for name in names - constants.keys()}
         words = list(map(Variables(constants | unknown).expand, step.arguments))
-        _parse(words, tuple(unknown.values()), with_values=will_run)
+        words = with_step_options(DEFAULT_CLUSTER, words)
+        engine = engine_without_cluster(step.engine or DEFAULT_ENGINE) if will_run else None
+        _parse(words, tuple(unknown.values()), engine)
     if will_run:
         _check_ends(step)
 
 
-def _parse(words: Sequence[str], unknown: tuple[str, ...], *, with_values: bool) -> None:
-    """Raise `InvalidRequestError` unless some values for the `unknown` variables might parse."""
+def _parse(words: Sequence[str], unknown: tuple[str, ...], engine: Engine | None) -> None:
+    """Raise `StoreError` unless some values for the `unknown` variables might be valid.
+
+    Without an `engine`, only the names of the command and its options are checked.
+    """
 
     def is_unknown(text: str) -> bool:
         return any(variable in text for variable in unknown)
@@ -53,7 +62,7 @@ def _parse(words: Sequence[str], unknown: tuple[str, ...], *, with_values: bool)
         if is_unknown(rejected_name(error)):
             return
         raise
-    if not with_values or given.keys() & {"help", "version"}:
+    if engine is None or given.keys() & {"help", "version"}:
         return
     if not isinstance(command, Command):
         raise InvalidRequestError(f"`kvctl {command}` needs a subcommand", usage_hint(command))
@@ -63,9 +72,13 @@ def _parse(words: Sequence[str], unknown: tuple[str, ...], *, with_values: bool)
     if may_be_options and len(rest) > len(arguments) and not any(p.is_variadic for p in arguments):
         return
     command.bind_arguments(rest, given)
-    for param in command.parameters:
-        if param.name in given and not any(map(is_unknown, given[param.name])):
-            param.parse(given[param.name])
+    pending = {name for name, values in given.items() if any(map(is_unknown, values))}
+    if may_be_options and len(rest) > sum(param.is_required for param in arguments):
+        for param in command.parameters:  # A further option could satisfy any rule.
+            if param.name in given.keys() - pending:
+                param.parse(given[param.name])
+    else:
+        precheck(command, given, engine, pending)
 
 
 def rejected_name(error: InvalidRequestError) -> str:

@@ -16,6 +16,7 @@ from kvctl.demos.cluster_fixture import (
 )
 from kvctl.demos.command_executor import run_on_cluster
 from kvctl.demos.console_reporter import ConsoleReporter
+from kvctl.demos.mistakes import Mistakes
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, with_cleanup
 from kvctl.demos.scenario import Scenario
 from kvctl.schemas.demos import Result
@@ -92,6 +93,13 @@ def run_scenario_in_lab(scenario: Scenario, out: Output, first_step: int = 1) ->
     return _run_on_console(
         scenario, partial(create_lab_runner, create_lab_run(scenario), scenario), description, out
     )
+
+
+def find_lab_mistakes(scenario: Scenario, mistakes: Mistakes) -> None:
+    """Record the settings and the steps of a scenario that the lab does not support."""
+    from kvctl.extensions.lab.demos.backend import find_unsupported  # noqa: PLC0415 - loads the nodes' own code
+
+    find_unsupported(scenario, mistakes)
 
 
 def _run_on_console(

@@ -200,11 +200,11 @@ def load_scenario(path: Path, *, runs_cleanup: bool = False) -> Scenario:
     Set `runs_cleanup` if the `[[finally]]` steps will run.
     """
     scenario, mistakes = check_scenario_file(path, runs_cleanup=runs_cleanup)
-    _raise_first(mistakes, str(path))
+    _raise_first(mistakes.in_order(), str(path))
     return scenario
 
 
-def check_scenario_file(path: Path, *, runs_cleanup: bool) -> tuple[Scenario, list[Mistake]]:
+def check_scenario_file(path: Path, *, runs_cleanup: bool) -> tuple[Scenario, Mistakes]:
     """Return a file's scenario, which can run only if it has no mistakes, and those mistakes.
 
     Raise `ScenarioError` if the file is unreadable.
@@ -216,10 +216,10 @@ def check_scenario_file(path: Path, *, runs_cleanup: bool) -> tuple[Scenario, li
     for name in (name for step in scenario.steps for name in step.selectors):
         constants.pop(name, None)
     for place, step in _steps(scenario):
-        if step.run and not mistakes.has(*place, "run"):
+        if step.run and not mistakes.has(*place, "run") and not mistakes.has(*place, "engine"):
             with mistakes.at(*place, "run"):
                 check_command_line(step, constants, will_run=place[0] == "step" or runs_cleanup)
-    return scenario, mistakes.in_order()
+    return scenario, mistakes
 
 
 def _raise_first(mistakes: list[Mistake], source: str) -> None:

@@ -5,7 +5,7 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path, complete_from
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Table
@@ -42,11 +42,6 @@ def backup(
       kvctl backup monday
       kvctl backup /mnt/kv-$(date +%F) --timeout 1m
     """
-    if "-" in run.raw_values("directory"):
-        raise InvalidRequestError(
-            "a backup is a directory, so it cannot be written to standard output",
-            hint=Remedy("run {} to print all records, or specify a directory", ("dump",)),
-        )
     check_directory_path(directory, "specify a directory; it is created if it does not exist")
     require_no_backup(directory)
     cluster, config = run.builtin().open()
@@ -69,3 +64,12 @@ def backup(
     counts = (document.keys, document.siblings, document.bytes)
     row = (str(directory), *map(run.out.format_count, counts))
     run.out.action_result(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
+
+
+@validates(backup)
+def _validate(run: Invocation) -> None:
+    if "-" in run.raw_values("directory"):
+        raise InvalidRequestError(
+            "a backup is a directory, so it cannot be written to standard output",
+            hint=Remedy("run {} to print all records, or specify a directory", ("dump",)),
+        )

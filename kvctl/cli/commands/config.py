@@ -21,7 +21,7 @@ from msgspec import UNSET
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH, complete_settings, read_config_file, split_settings
 from kvctl.cli.parameters import Names
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
@@ -31,6 +31,7 @@ from kvctl.cluster.config.quorum_overlap import (
     reads_fall_back,
     stale_reads_note,
 )
+from kvctl.cluster.config.value_check import check_values
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.engine.config_diff import (
@@ -54,7 +55,7 @@ from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import join_with_and, split_list
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import describe_waits, ignored_quorums_note, slow_write_notes
-from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.loader import ConfigFile
@@ -185,6 +186,22 @@ def get(
         run.out.item(SettingDocument(name, values[name]), _format_value(run, values[name]))
 
 
+@prechecks(get)
+def _precheck_names(run: Invocation, names: Names) -> None:
+    if _is_builtin(run):  # Only Cassandra knows the names of its own settings.
+        for name in names:
+            _full_name(name, _possible_settings(names))
+
+
+def _possible_settings(words: Sequence[str]) -> Collection[str]:
+    """Return the settings of a cluster with each node and data center that `words` may name."""
+    parts = [word.partition("=")[0].strip().lower().split(".") for word in split_list(words)]
+    nodes = tuple(NodeSpec(part[-2]) for part in parts if len(part) > 1)
+    return setting_values(
+        ClusterConfig(nodes, replicas={part[-1]: 1 for part in parts if "replicas" in part[:-1]})
+    )
+
+
 def _full_name(name: str, existing: Collection[str], suggestions: Collection[str] = ()) -> str:
     """Return the setting in `existing` that `name` refers to, with or without its section.
 
@@ -241,6 +258,14 @@ def set_(
     with suppress(ClusterNotFoundError):
         existing = run.engine.settings()
     return _apply(run, parse_changes(settings, existing))
+
+
+@prechecks(set_)
+def _precheck_changes(run: Invocation, settings: list[str]) -> None:
+    if _is_builtin(run):
+        check_values(parse_changes(settings, _possible_settings(settings)))
+    else:
+        split_settings(_join_pairs(settings))
 
 
 def _join_pairs(words: Sequence[str]) -> Sequence[str]:
@@ -467,6 +492,11 @@ def explain(
         run.out.line(f"--level {level.level}{' (the default)' if level.is_default else ''}")
         for text in (level.waits_for, level.sees, level.dark):
             run.out.wrapped_line(f"    {text}")
+
+
+@prechecks(explain)
+def _precheck_explained(settings: Names) -> None:
+    check_values(parse_settings(_join_pairs(settings), EXPLAINED))
 
 
 def _reject_unexplained(run: Invocation, settings: Sequence[str]) -> None:

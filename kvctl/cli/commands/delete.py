@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterable
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 from kvctl.cli.context import Invocation
@@ -18,7 +19,7 @@ from kvctl.cli.options import (
     WriteQuorum,
     check_mutually_exclusive,
 )
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks, validates
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.cli.stdin_arguments import reject_dash
 from kvctl.cli.suggestions import usage_hint
@@ -82,25 +83,10 @@ def delete(
       kvctl del --prefix session: --dry-run
       kvctl scan -0 | grep -z ':draft$' | xargs -0 -r kvctl del --
     """
-    check_mutually_exclusive(prefix=key_prefix, context=context, if_revision=if_revision)
-    check_mutually_exclusive(prefix=key_prefix, context=context, if_value=if_value)
-    check_mutually_exclusive(prefix=key_prefix, trace=trace)
-    check_mutually_exclusive(prefix=key_prefix, explain=explain)
     if key_prefix is not None:
-        if key is not None:
-            hint: Hint = ""
-            if key_prefix == b"--":
-                hint = "put `--prefix -- PREFIX` last, after all other options"
-            elif key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
-                options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
-                hint = Remedy("run {} to match keys by prefix", run.suggest("del", options=options))
-            raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
         _delete_prefix(run, key_prefix, at, {"w": w, "mode": mode, "via": via}, dry_run=dry_run)
         return ExitCode.DONE
-    if key is None:
-        raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
-    if dry_run:
-        raise InvalidRequestError("--dry-run requires --prefix")
+    assert key is not None, "see _validate_selection"
     reject_dash(run, "del", "keys", "key", "other_keys")
     if other_keys:
         _delete_several(run, [key, *other_keys], at, {"w": w, "mode": mode, "via": via})
@@ -114,6 +100,48 @@ def delete(
         show = partial(_show_delete, run, context)
         run_write(run, client, "delete", write, show, trace=trace, explain=explain)
     return ExitCode.DONE
+
+
+@validates(delete)
+def _validate_options(
+    key_prefix: bytes | None,
+    context: str | None,
+    if_revision: int | None,
+    if_value: bytes | None,
+    trace: Path | None,
+    explain: bool,
+) -> None:
+    check_mutually_exclusive(prefix=key_prefix, context=context, if_revision=if_revision)
+    check_mutually_exclusive(prefix=key_prefix, context=context, if_value=if_value)
+    check_mutually_exclusive(prefix=key_prefix, trace=trace)
+    check_mutually_exclusive(prefix=key_prefix, explain=explain)
+
+
+@validates(delete)
+def _validate_selection(
+    run: Invocation, key: bytes | None, key_prefix: bytes | None, dry_run: bool
+) -> None:
+    if key_prefix is not None:
+        if key is not None:
+            hint: Hint = ""
+            if key_prefix == b"--":
+                hint = "put `--prefix -- PREFIX` last, after all other options"
+            elif key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
+                options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
+                hint = Remedy("run {} to match keys by prefix", run.suggest("del", options=options))
+            raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
+    elif key is None:
+        raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
+    elif dry_run:
+        raise InvalidRequestError("--dry-run requires --prefix")
+
+
+@prechecks(delete)
+def _precheck_several(run: Invocation, other_keys: list[bytes] | None) -> None:
+    if other_keys:
+        from kvctl.cli.commands import delete_several  # noqa: PLC0415 - only for several keys
+
+        delete_several.check_arguments(run)
 
 
 def _delete_several(

@@ -15,7 +15,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.log_reader import Follow, Line, Since, Tail, read_lines
 from kvctl.cli.options import complete_from, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.client.arguments import check_key
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.event_parsing import ALL_EVENT_KINDS, read_event
@@ -60,12 +60,6 @@ def events(
       kvctl events --tail 50 -o mermaid      sequence diagram (or -o shiviz)
     """
     is_diagram = run.out.format in DIAGRAM_FORMATS
-    if is_diagram and follow:
-        raise InvalidRequestError(
-            f"-o {run.out.format} cannot be used with --follow",
-            hint="replace --follow with `--tail 50` to draw a diagram of the most recent events",
-        )
-    _check_kinds(kind)
     if key is not None:
         check_key(key, run.engine.config.limits.key_bytes_max)
     files = run.engine.events_and_actions(*node)
@@ -98,6 +92,16 @@ def events(
         else:
             run.out.wrapped_line(format_event(event, with_date=with_date))
     run.out.end_items()
+
+
+@validates(events)
+def _validate(run: Invocation, follow: bool, kind: Names) -> None:
+    if run.out.format in DIAGRAM_FORMATS and follow:
+        raise InvalidRequestError(
+            f"-o {run.out.format} cannot be used with --follow",
+            hint="replace --follow with `--tail 50` to draw a diagram of the most recent events",
+        )
+    _check_kinds(kind)
 
 
 def _check_kinds(kinds: Iterable[str]) -> None:

@@ -9,7 +9,7 @@ from msgspec.structs import astuple, replace
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import check_mutually_exclusive
 from kvctl.cli.parameters import Between
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cluster.lifecycle.sidecars import gateway_document
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability
@@ -80,9 +80,6 @@ def redis(
       kvctl gateway redis --port 0 -o json | jq .port
       kvctl gateway redis --port 6380 --password-file ~/.kvctl-password
     """
-    check_mutually_exclusive(scripts=scripts, no_scripts=no_scripts)
-    check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
-    check_mutually_exclusive(password_file=password_file, no_auth=no_auth, reset_auth=reset_auth)
     settings = _with_auth(run, REDIS, password_file, no_auth=no_auth, reset_auth=reset_auth)
     if port is not None:
         settings = replace(settings, port=port)
@@ -101,6 +98,21 @@ def redis(
             "`kvctl -c NAME up --linearizable ''`"
         )
     return code
+
+
+@validates(redis)
+def _validate_redis(
+    password_file: Path | None,
+    no_auth: bool,
+    reset_auth: bool,
+    scripts: bool,
+    no_scripts: bool,
+    allow_stale: bool,
+    no_allow_stale: bool,
+) -> None:
+    check_mutually_exclusive(scripts=scripts, no_scripts=no_scripts)
+    check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
+    check_mutually_exclusive(password_file=password_file, no_auth=no_auth, reset_auth=reset_auth)
 
 
 def _with_auth[SettingsT: (GatewaySettings, HttpGatewaySettings)](
@@ -172,8 +184,6 @@ def http(
       kvctl gateway http                        serve http://127.0.0.1:8098/kv/KEY
       kvctl gateway http --port 8080 --token-file ~/.kvctl-token
     """
-    check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
-    check_mutually_exclusive(token_file=token_file, no_auth=no_auth, reset_auth=reset_auth)
     settings = _with_auth(run, HTTP, token_file, no_auth=no_auth, reset_auth=reset_auth)
     if port is not None:
         settings = replace(settings, port=port)
@@ -185,6 +195,18 @@ def http(
     run.out.note_if_table(f"the HTTP gateway is ready at http://{HOST}:{chosen.port}")
     explain_secret(run, HTTP)
     return code
+
+
+@validates(http)
+def _validate_http(
+    token_file: Path | None,
+    no_auth: bool,
+    reset_auth: bool,
+    allow_stale: bool,
+    no_allow_stale: bool,
+) -> None:
+    check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
+    check_mutually_exclusive(token_file=token_file, no_auth=no_auth, reset_auth=reset_auth)
 
 
 @command("off", needs=Capability.GATEWAY)

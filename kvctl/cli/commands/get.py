@@ -22,7 +22,7 @@ from kvctl.cli.options import (
     check_mutually_exclusive,
 )
 from kvctl.cli.parameters import Seconds
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cli.render.siblings import (
     KeyNotFoundError,
     abbreviate_key,
@@ -101,11 +101,6 @@ def get(
       kvctl get user:1 --explain      show each replica's version and read path
       kvctl get user:1 -r all --repair none --explain   look without repairing
     """
-    if wait_s is not None:
-        check_mutually_exclusive(wait=wait_s, explain=explain)
-        check_mutually_exclusive(wait=wait_s, trace=trace)
-        if len(keys) > 1:
-            raise InvalidRequestError("--wait takes only one key", hint="wait for each key in turn")
     options: GetOptions = {
         "r": r, "mode": mode, "level": at.level, "repair": repair, "via": via, "explain": explain,
         "allow_stale": allow_stale or None,
@@ -122,6 +117,15 @@ def get(
     with connect() as client:
         results = _read_keys(run, client, keys, options, trace)
         return _show_results(run, keys, results, show)
+
+
+@validates(get)
+def _validate(keys: list[bytes], wait_s: Seconds | None, explain: bool, trace: Path | None) -> None:
+    if wait_s is not None:
+        check_mutually_exclusive(wait=wait_s, explain=explain)
+        check_mutually_exclusive(wait=wait_s, trace=trace)
+        if len(keys) > 1:
+            raise InvalidRequestError("--wait takes only one key", hint="wait for each key in turn")
 
 
 @contextmanager

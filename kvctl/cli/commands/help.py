@@ -10,7 +10,7 @@ from kvctl.cli.app import find_command
 from kvctl.cli.context import Invocation
 from kvctl.cli.help_text import group_help, help_text
 from kvctl.cli.parsing import Command
-from kvctl.cli.registration import all_commands, command
+from kvctl.cli.registration import all_commands, command, validates
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.manual.catalog import (
     FIRST_GROUP,
@@ -69,17 +69,21 @@ def show_help(
       kvctl help --write man        write man pages, such as man/kvctl-put.1
     """
     if write is not None:
-        if topic:
-            raise InvalidRequestError(
-                "--write cannot be combined with a topic",
-                hint="omit the topic to write the whole manual",
-            )
         _write_manual(run, write)
     elif not topic:
         _list_pages(run)
     else:
         words = tuple(" ".join(topic).split())  # A quoted argument can contain several words.
         _show_topic(run, words or ("",))
+
+
+@validates(show_help)
+def _validate(topic: list[str], write: Path | None) -> None:
+    if write is not None and topic:
+        raise InvalidRequestError(
+            "--write cannot be combined with a topic",
+            hint="omit the topic to write the whole manual",
+        )
 
 
 def _list_pages(run: Invocation) -> None:

@@ -14,7 +14,7 @@ from kvctl.cli.options import (
     Via,
     WriteQuorum,
 )
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import InvalidRequestError
@@ -59,6 +59,13 @@ def incr(
         )
         show = partial(_show_increment, run)
         run_write(run, client, "increment", write, show, trace=trace, explain=explain)
+
+
+@prechecks(incr)
+def _precheck(amount: int | None, by: int | None) -> None:
+    from kvctl.client.arguments import check_integer  # noqa: PLC0415 - help needs no client
+
+    check_integer(choose_amount(amount, by), "the increment")
 
 
 def _show_increment(run: Invocation, result: IncrementResult, extra: dict[str, Any]) -> None:

@@ -16,7 +16,7 @@ from kvctl.analysis.keys.key_verdict import describe_verdict
 from kvctl.analysis.keys.stored_records import describe_record
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import stored_versions
 from kvctl.errors import ExitCode
@@ -66,10 +66,18 @@ def inspect(
       kvctl inspect --node n1 --prefix cart:
       kvctl inspect cart:7 -o json | jq .converged
     """
-    if node is not None and key is None:
-        return _list_records(run, node, prefix)
-    if key is not None and node is None and not prefix:
+    if key is not None:
         return _compare_copies(run, key)
+    assert node is not None, "see _validate"
+    return _list_records(run, node, prefix)
+
+
+@validates(inspect)
+def _validate(key: bytes | None, node: str | None, prefix: bytes) -> None:
+    lists_node = node is not None and key is None
+    compares_key = key is not None and node is None and not prefix
+    if lists_node or compares_key:
+        return
     raise InvalidRequestError(
         "missing KEY or --node" if key is None else "KEY cannot be used with --node or --prefix",
         hint=Remedy(

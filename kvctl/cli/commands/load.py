@@ -20,7 +20,7 @@ from kvctl.cli.commands.load_options import InputOptions
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Target, WriteQuorum
 from kvctl.cli.parameters import Between
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.cli.target_client import connect_target
 from kvctl.engine.capabilities import Capability
@@ -102,9 +102,6 @@ def load(
       kvctl -c a dump | kvctl -c b load
       kvctl dump | kvctl load --target cassandra://localhost
     """
-    source.validated()  # Report invalid options before connecting.
-    if not target and (merge is not None or dry_run):
-        raise InvalidRequestError("--merge and --dry-run require --target")
     if dry_run:
         return _dry_run(run, file, source, target, at, w, has_merge=merge is not None)
     with ExitStack() as stack:
@@ -135,6 +132,13 @@ def load(
     reporter.require_distinct_keys()
     reporter.require_complete_input()
     return load_exit_code(loader.tally)
+
+
+@validates(load)
+def _validate(source: InputOptions, target: str, merge: str | None, dry_run: bool) -> None:
+    source.validated()
+    if not target and (merge is not None or dry_run):
+        raise InvalidRequestError("--merge and --dry-run require --target")
 
 
 def _dry_run(

@@ -9,10 +9,11 @@ from kvctl.analysis.merkle.merkle_lookup import fetch_level
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cli.parameters import Between
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
 from kvctl.cli.render.exchanges import exchange_table, warn_if_interrupted
 from kvctl.cli.render.explain import explain_exchanges
 from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.repair_sessions import check_pair
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import escape_line
@@ -60,6 +61,11 @@ def merkle(
     code = warn_if_interrupted(run, rows)
     differs = row is not None and (row.keys_differing or row.state == "different")
     return ExitCode.NO if check and differs else code
+
+
+@prechecks(merkle)
+def _precheck(one: str, other: str) -> None:
+    check_pair(one, other)
 
 
 def explain_differing_keys(nodes: AdminClient, pair: Pair, partition: int | None) -> Iterator[str]:

@@ -9,7 +9,7 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import check_mutually_exclusive
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks, validates
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import PortTakenError
 from kvctl.health.status_report import assess_status, with_lateness
@@ -43,7 +43,6 @@ def metrics(
       kvctl metrics --grafana > kvctl.json     dashboard to import into Grafana
       kvctl metrics --alerts > kvctl.rules.yml
     """
-    check_mutually_exclusive(listen=listen, grafana=grafana, alerts=alerts)
     if grafana:
         run.out.content(grafana_dashboard().encode())
     elif alerts:
@@ -52,6 +51,17 @@ def metrics(
         _serve(run, listen)
     else:
         run.out.content(_collect(run, TextFormat.OPEN_METRICS).encode())
+
+
+@validates(metrics)
+def _validate(listen: str | None, grafana: bool, alerts: bool) -> None:
+    check_mutually_exclusive(listen=listen, grafana=grafana, alerts=alerts)
+
+
+@prechecks(metrics)
+def _precheck_address(listen: str | None) -> None:
+    if listen is not None:
+        parse_address(listen)
 
 
 def _collect(run: Invocation, text_format: TextFormat, timeout_max_s: float = inf) -> str:

@@ -21,7 +21,7 @@ from kvctl.cli.options import (
     check_mutually_exclusive,
 )
 from kvctl.cli.parameters import Ttl
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.cli.stdin_arguments import read_value
 from kvctl.engine.capabilities import Capability
@@ -90,13 +90,7 @@ def put(
       kvctl put lock:db alice --if-absent --ttl 30s
       kvctl put lock:db bob --if-value alice
     """
-    check_mutually_exclusive(
-        blind=blind, context=context, if_revision=if_revision, if_absent=if_absent
-    )
-    check_mutually_exclusive(blind=blind, context=context, if_value=if_value, if_absent=if_absent)
-    if value is None:
-        hint = _HINT_NO_VALUE if run.batch_line is None else _HINT_NO_VALUE_IN_BATCH
-        raise InvalidRequestError("missing argument VALUE", hint=hint)
+    assert value is not None, "see _require_value"
     if value == b"-" and run.batch_line is None:
         value = read_value(run, _HINT_NO_VALUE)
 
@@ -109,3 +103,24 @@ def put(
             via=via, ttl_s=ttl_s, if_revision=if_revision, if_value=if_value, if_absent=if_absent,
         )  # fmt: skip
         run_write(run, client, "write", write, show, trace=trace, explain=explain)
+
+
+@validates(put)
+def _validate_conditions(
+    blind: bool,
+    context: str | None,
+    if_revision: int | None,
+    if_value: bytes | None,
+    if_absent: bool,
+) -> None:
+    check_mutually_exclusive(
+        blind=blind, context=context, if_revision=if_revision, if_absent=if_absent
+    )
+    check_mutually_exclusive(blind=blind, context=context, if_value=if_value, if_absent=if_absent)
+
+
+@validates(put)
+def _require_value(run: Invocation, value: bytes | None) -> None:
+    if value is None:
+        hint = _HINT_NO_VALUE if run.batch_line is None else _HINT_NO_VALUE_IN_BATCH
+        raise InvalidRequestError("missing argument VALUE", hint=hint)

@@ -9,7 +9,7 @@ from typing import IO, Annotated
 from msgspec.structs import replace
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cluster.lost_found.counter_totals import CounterTotals, counter_totals
 from kvctl.cluster.lost_found.diagnoses import next_step
 from kvctl.cluster.lost_found.recover import Recovery, Result
@@ -65,8 +65,6 @@ def recover(
       kvctl recover --dry-run
       kvctl recover --export skipped.jsonl
     """
-    if "-" in run.raw_values("export"):
-        raise InvalidRequestError("--export needs a file", hint="specify a new file, not `-`")
     state = LockedState(*run.builtin().open(), run.builtin().options.caller)
     report = _Report()
     lost_found = LostFound(state.directory.path)
@@ -111,6 +109,12 @@ def recover(
         run.out.note(f"{describe_disks(disks)}, which was not checked")
         run.out.note(f"hint: {restore_hint(state.directory, disks)}")
     return code
+
+
+@validates(recover)
+def _validate(run: Invocation) -> None:
+    if "-" in run.raw_values("export"):
+        raise InvalidRequestError("--export needs a file", hint="specify a new file, not `-`")
 
 
 def _skipped_lines(results: Sequence[Result]) -> list[bytes]:

@@ -7,9 +7,10 @@ from msgspec.structs import replace
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
 from kvctl.cli.render.exchanges import EXCHANGE_COLUMNS, exchange_table, warn_if_interrupted
 from kvctl.cli.render.explain import explain_exchanges
+from kvctl.cluster.repair_sessions import check_repair_scope
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.repair_progress import (
     INDICATOR_DELAY_S,
@@ -85,6 +86,11 @@ def repair(
     if explain:
         run.out.explain(explain_exchanges(rows))
     return warn_if_interrupted(run, rows)
+
+
+@prechecks(repair)
+def _precheck(nodes: Names, dc: str) -> None:
+    check_repair_scope(nodes, dc)
 
 
 def _reject_hold_or_release(run: Invocation, nodes: Names) -> None:

@@ -13,7 +13,7 @@ from typing import Annotated
 from kvctl.cli.context import Invocation
 from kvctl.cli.merge_command import run_merge_command
 from kvctl.cli.options import DcOptions, Key, Via, check_mutually_exclusive
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cli.render.siblings import (
     KeyNotFoundError,
     conflict_hint,
@@ -77,13 +77,7 @@ def resolve(
       kvctl resolve cart:7 '[]'               replace them all
       kvctl resolve cart:7 --merge 'jq -s "map(.value//empty|fromjson)|add"'
     """
-    if new_value is not None and (pick, value, merge) != (None, None, None):
-        raise InvalidRequestError(
-            "VALUE cannot be used with --pick, --value or --merge",
-            hint=f"omit one of them, or if VALUE is a second key, {_ONE_KEY_HINT}",
-        )
     value = value if new_value is None else new_value
-    check_mutually_exclusive(pick=pick, value=value, merge=merge)
     only_lists = pick is None and value is None and merge is None
     with run.connect(at) as client:
         current = observe_key(client, key, via=via) if only_lists else client.get(key, via=via)
@@ -117,6 +111,18 @@ def resolve(
             result = keep_version(client, current, picked, via=via)
     show_put(run, result, "deleted" if picked and picked.deleted else "resolved")
     return ExitCode.DONE
+
+
+@validates(resolve)
+def _validate(
+    new_value: bytes | None, pick: str | None, value: bytes | None, merge: str | None
+) -> None:
+    if new_value is not None and (pick, value, merge) != (None, None, None):
+        raise InvalidRequestError(
+            "VALUE cannot be used with --pick, --value or --merge",
+            hint=f"omit one of them, or if VALUE is a second key, {_ONE_KEY_HINT}",
+        )
+    check_mutually_exclusive(pick=pick, value=value, merge=merge)
 
 
 def _report_no_conflict(run: Invocation, current: GetResult, value: bytes | None) -> None:

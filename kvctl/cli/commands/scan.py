@@ -4,7 +4,7 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Limit, Prefix, ReadQuorum, Via
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import format_content
 from kvctl.client.results import GetResult, plain_value
@@ -58,9 +58,6 @@ def scan(
       kvctl scan --partial               list what is reachable during an outage
       kvctl scan user: -o jsonl | jq -r .key
     """
-    if null and (count or run.out.is_json):
-        other = "--count" if count else f"-o {run.out.format}"
-        raise InvalidRequestError(f"-0 and {other} cannot be used together")
     keys_only, sort = keys_only or null or count, sort and not count
     found = 0
     listing = _Listing(run.out, keys_only=keys_only)
@@ -94,6 +91,13 @@ def scan(
             hint=Remedy("run {} to list the versions", run.suggest("conflicts", *operands)),
         )
     return ExitCode.NO if listing.skipped else ExitCode.DONE
+
+
+@validates(scan)
+def _validate(run: Invocation, null: bool, count: bool) -> None:
+    if null and (count or run.out.is_json):
+        other = "--count" if count else f"-o {run.out.format}"
+        raise InvalidRequestError(f"-0 and {other} cannot be used together")
 
 
 def _print_count(out: Output, count: int) -> None:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Keyspace, check_mutually_exclusive
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.hint_states import REMEDIES, HintState
@@ -69,8 +69,6 @@ def status(
       kvctl status --check-quorum                     a supervisor's health check
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
-    check_mutually_exclusive(watch=watch, check=check)
-    check_mutually_exclusive(watch=watch, check_quorum=check_quorum)
     run.out.ignore_broken_pipe = check or check_quorum  # The exit code is the result.
     run.engine.inspect_keyspace(keyspace)
     is_check = check or check_quorum
@@ -97,6 +95,12 @@ def status(
         if not watch:
             return ExitCode.NO if is_check else ExitCode.DONE
         time.sleep(WATCH_INTERVAL_S)
+
+
+@validates(status)
+def _validate(watch: bool, check: bool, check_quorum: bool) -> None:
+    check_mutually_exclusive(watch=watch, check=check)
+    check_mutually_exclusive(watch=watch, check_quorum=check_quorum)
 
 
 def _show_availability(run: Invocation, result: ClusterCheck, *, is_check: bool) -> None:

@@ -5,7 +5,7 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.wait_syntax import parse_seen, validate_condition
@@ -43,7 +43,7 @@ def wait(
       kvctl wait noticed                   unreachable peers have been detected
     """
     text = " ".join(condition)
-    seconds = _wait_for_cluster(run, text) if run.options.timeout else 0.0
+    seconds = _wait_for_cluster(run, condition) if run.options.timeout else 0.0
     if seconds:  # Waiting for the cluster to be created has used part of the timeout.
         left_s = max(round(run.wait_timeout_s - seconds, 1), 0.1)
     else:
@@ -56,7 +56,15 @@ def wait(
         run.out.note_if_table(f"condition {text!r} met after {format_duration(seconds)}")
 
 
-def _wait_for_cluster(run: Invocation, condition: str) -> float:
+@prechecks(wait)
+def _precheck(condition: list[str]) -> None:
+    """Validate the condition for a cluster that may have a node of any name."""
+    text = " ".join(condition)
+    seen = parse_seen(text)
+    validate_condition(text, seen[:1] if seen else ())
+
+
+def _wait_for_cluster(run: Invocation, condition: list[str]) -> float:
     """Wait for a concurrent `kvctl up` to create the cluster, and return the seconds waited.
 
     Returns 0 if the cluster exists. Raises `ClusterNotFoundError` if it does not appear in time.
@@ -64,9 +72,7 @@ def _wait_for_cluster(run: Invocation, condition: str) -> float:
     name = run.engine.name  # An ambiguous selection fails here, as it does for `up`.
     if _exists(run.engine):
         return 0.0
-    seen = parse_seen(condition)
-    node = seen[0] if seen else ""
-    validate_condition(condition, (node,))  # The new cluster may have a node of any name.
+    _precheck(condition)
     run.out.note(f"waiting for cluster {name!r} to be created")
     started_s = time.monotonic()
     for _ in poll(run.wait_timeout_s, every_s=_CREATION_POLL_S):

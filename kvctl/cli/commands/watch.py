@@ -21,7 +21,7 @@ from typing import Annotated, NamedTuple
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between, Seconds
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks, validates
 from kvctl.cli.watch.cursor import RESTART_HINT
 from kvctl.cli.watch.discrepancies import OutdatedLines
 from kvctl.cli.watch.feed import ChangeFeed, parse_position
@@ -99,15 +99,6 @@ def watch(
       kvctl watch user: --initial -o jsonl   print the keys, then their changes
       kvctl watch job:1 --exact --limit 1 --for 1m   wait for one change
     """
-    if initial and after is not None:
-        raise InvalidRequestError(
-            "--initial and --after cannot be used together",
-            hint="use --after to resume a watch, or --initial to start over",
-        )
-    if exact and not prefix:
-        raise InvalidRequestError(
-            "--exact requires a key", hint=Remedy("use {}", ("watch", "KEY", "--exact"))
-        )
     if limit and for_ is None:
         _warn_about_timeout(run)
     start = None if after is None else parse_position(after)
@@ -139,6 +130,25 @@ def watch(
             f"timed out after {for_:g}s with {count} of {pluralize(limit, 'change')}",
             hint="increase --for to wait longer",
         )
+
+
+@validates(watch)
+def _validate(prefix: bytes, exact: bool, initial: bool, after: str | None) -> None:
+    if initial and after is not None:
+        raise InvalidRequestError(
+            "--initial and --after cannot be used together",
+            hint="use --after to resume a watch, or --initial to start over",
+        )
+    if exact and not prefix:
+        raise InvalidRequestError(
+            "--exact requires a key", hint=Remedy("use {}", ("watch", "KEY", "--exact"))
+        )
+
+
+@prechecks(watch)
+def _precheck_position(after: str | None) -> None:
+    if after is not None:
+        parse_position(after)
 
 
 def _warn_about_timeout(run: Invocation) -> None:

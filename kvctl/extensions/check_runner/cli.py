@@ -32,7 +32,7 @@ from kvctl.cli.options import (
 )
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.cli.parsing import group_parameters
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks, validates
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
@@ -165,24 +165,52 @@ def check(
       kvctl check --analyse run1                         recheck a saved history
       kvctl check append --import history.edn --out r2   check a Jepsen history
     """
-    check_mutually_exclusive(replay=replay, analyse=analyse, import_=import_)
-    if edn and out is None and analyse is None:
-        raise InvalidRequestError("--edn requires --out DIR")
     if out is not None:
         check_directory_path(out, "pass a directory to --out; kvctl creates it if necessary")
     for recorded in filter(None, (replay, analyse)):
         check_directory_path(recorded, Remedy("pass a directory created by {}", ("check", "--out")))
+    if any((replay, analyse, import_)):
+        _reject_changes(run, is_redefined=bool(replay and (workload or demand)))
+    if analyse is not None or import_ is not None:
+        return _check_recorded(run, analyse, import_, workload, demand, out, edn=edn)
+    plan = RunDirectory(replay).read_plan() if replay else _build_plan(run, new, workload, demand)
+    return _run(run, plan, out, edn=edn)
+
+
+@validates(check)
+def _validate(
+    replay: Path | None, analyse: Path | None, import_: Path | None, out: Path | None, edn: bool
+) -> None:
+    check_mutually_exclusive(replay=replay, analyse=analyse, import_=import_)
+    if edn and out is None and analyse is None:
+        raise InvalidRequestError("--edn requires --out DIR")
+
+
+@prechecks(check)
+def _precheck(
+    run: Invocation,
+    workload: str | None,
+    new: NewRunOptions,
+    demand: Names,
+    replay: Path | None,
+    analyse: Path | None,
+    import_: Path | None,
+) -> None:
+    if any((replay, analyse, import_)):
+        _reject_changes(run, is_redefined=bool(replay and (workload or demand)))
+    else:
+        _build_plan(run, new, workload, demand)
+
+
+def _reject_changes(run: Invocation, *, is_redefined: bool) -> None:
+    """Raise `InvalidRequestError` if the options would change a recorded run."""
     has_new_options = any(run.raw_values(option.name) for option in group_parameters(NewRunOptions))
-    if any((replay, analyse, import_)) and (has_new_options or (replay and (workload or demand))):
+    if has_new_options or is_redefined:
         raise InvalidRequestError(
             "cannot change the workload, faults or other settings of a recorded run",
             hint="remove the extra options, or start a new run without --replay, --analyse "
             "or --import",
         )
-    if analyse is not None or import_ is not None:
-        return _check_recorded(run, analyse, import_, workload, demand, out, edn=edn)
-    plan = RunDirectory(replay).read_plan() if replay else _build_plan(run, new, workload, demand)
-    return _run(run, plan, out, edn=edn)
 
 
 def _build_plan(

@@ -9,6 +9,7 @@ from kvctl.demos.library import scenario_names, scenario_text
 from kvctl.demos.mistakes import MISTAKES_MAX
 from kvctl.demos.scenario import ScenarioError, load_scenario
 from tests.cli.cli_run import Command
+from tests.support.demos import LAB_DEMOS
 
 LECTURE = '''\
 title = "A lecture"
@@ -92,8 +93,8 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     return check
 
 
-def mistakes_in(check, text: str) -> list[dict]:
-    result = check(text, "--check", "-o", "json")
+def mistakes_in(check, text: str, *options: str) -> list[dict]:
+    result = check(text, "--check", "-o", "json", *options)
     assert result.code == bool(result.document["mistakes"])
     return result.document["mistakes"]
 
@@ -129,6 +130,17 @@ def with_step(fields: str) -> str:
         "run = 'kvctl status --$x'",
         "run = 'kvctl node $x'",
         "run = 'kvctl put --help'",
+        "run = 'kvctl put k'\nexit = 2",
+        "run = 'kvctl put k -'",
+        "run = 'kvctl wait $x'",
+        "run = 'kvctl wait seen n9=down'",
+        "run = 'kvctl config set r=$x'",
+        "run = 'kvctl config set r=7 partitions=1024 n9.capacity=1.0 replicas.a=3'",
+        "run = 'kvctl config set timing.suspect_after_ms=10'",
+        "run = 'kvctl config get n9.capacity replicas.a'",
+        "run = 'kvctl config set quorum=2'\nengine = 'cassandra'",
+        "run = 'kvctl nodetool n1 -- status'\nengine = 'cassandra'",
+        "run = 'kvctl restore made-by-an-earlier-step'",
         "run = 'kvctl get k -o $x'\nlet = { y = 'found' }",
         "run = 'kvctl get k'\nlet = { y = '$x' }",
         "run = 'kvctl get k'\nextract = { n = '(.)' }\nlet = { y = 'n', z = 'stdout' }",
@@ -150,6 +162,17 @@ def test_a_step_that_may_pass_is_accepted(check, fields: str) -> None:
         ("run = 'kvctl get k -r $$x'", "positive integer"),
         ("run = 'kvctl get k --frob'\nexit = 1", "unknown option"),
         ("run = 'kvctl get k \N{EN DASH}quiet'", "dash"),
+        ("run = 'kvctl put cart'", "missing argument VALUE"),
+        ("run = 'kvctl put $x'", "missing argument VALUE"),
+        ("run = 'kvctl put k v --blind --if-absent --via=$x'", "cannot be used together"),
+        ("run = 'kvctl put k v -w 1 --level each'", "--level cannot be combined"),
+        ("run = 'kvctl wait converge'", "unknown condition 'converge'"),
+        ("run = 'kvctl config set quorum=2'", "unknown setting 'quorum'"),
+        ("run = 'kvctl config set mode=loose'", "'loose'"),
+        ("run = 'kvctl check --nodes 3'", "cannot be used with -c"),
+        ("run = 'kvctl status -o mermaid'", "does not support -o mermaid"),
+        ("run = 'kvctl nodetool n1 -- status'", "does not support"),
+        ("run = 'kvctl incr k'\nengine = 'cassandra'", "Cassandra"),
         ("run = 'kvctl node'", "needs a subcommand"),
         ("run = 'kvctl down'\nexit = 2", "not allowed"),
         ("run = 'kvctl d$x'\nexit = 2", "expected a command name"),
@@ -179,6 +202,35 @@ def test_a_run_stops_at_the_same_mistakes(check) -> None:
     assert (run.code, "(line 7)" in run.stderr, "1 more" in run.stderr) == (2, True, True)
 
 
+@pytest.mark.parametrize(
+    ("text", "options", "line", "words"),
+    [
+        (with_step("say = 'x'"), "--from 3", None, "there is no step 3"),
+        (with_step("run = 'kvctl exec -- true'"), "--lab", 7, "the lab does not support"),
+        (with_step("run = 'kvctl link n1>n2 --delay 1s'"), "--lab", 7, "the lab does not support"),
+        (with_step("say = 'x'\n[cluster]\ndc = { eu = 3, us = 3 }"), "--lab", 8, "single-letter"),
+        (with_step("run = 'kvctl ls'\nengine = 'cassandra'"), "--dashboard", None, "one engine"),
+        ("own_cluster_only = true\n" + with_step("say = 'x'"), "-c shop", 1, "existing cluster"),
+    ],
+)
+def test_what_an_option_cannot_run_is_a_mistake(
+    check, text: str, options: str, line: int | None, words: str
+) -> None:
+    assert mistakes_in(check, text) == []
+    [mistake] = mistakes_in(check, text, *options.split())
+    assert (mistake["line"], words in mistake["message"]) == (line, True)
+
+
+def test_options_that_can_run_a_file_add_no_mistake(check) -> None:
+    assert mistakes_in(check, with_step("say = 'x'"), "--lab", "--from", "2") == []
+    for text in ("title =", with_step("run = 'kvctl put k'"), with_step("run = 'kvctl \"'")):
+        assert mistakes_in(check, text, "--lab", "--from", "2") == mistakes_in(check, text)
+
+
+def test_options_that_contradict_each_other_are_a_usage_error(check) -> None:
+    assert check(with_step("say = 'x'"), "--check", "--lab", "--step").code == 2
+
+
 def test_the_values_of_a_cleanup_step_matter_only_if_it_runs(tmp_path: Path) -> None:
     file = tmp_path / "s.toml"
     file.write_text(with_step("say = 'x'") + "[[finally]]\nrun = 'kvctl get k -r many'")
@@ -197,3 +249,5 @@ def test_the_number_of_mistakes_is_limited(check) -> None:
 def test_every_demo_passes(check) -> None:
     for name in scenario_names():
         assert mistakes_in(check, scenario_text(name)) == [], name
+        fits_lab = mistakes_in(check, scenario_text(name), "--lab") == []
+        assert fits_lab == (name in LAB_DEMOS), name

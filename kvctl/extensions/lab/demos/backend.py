@@ -16,6 +16,7 @@ from kvctl.cli.parsing import Command
 from kvctl.cli.registry import COMMANDS
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.demos.command_rules import rejected_name
+from kvctl.demos.mistakes import Mistakes
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario, ScenarioCluster
 from kvctl.demos.step import Step
@@ -30,6 +31,7 @@ from kvctl_node.errors import ConfigError, InvalidRequestError
 
 WITHOUT_CLUSTER = "config explain"
 """The only command in the demos that needs no cluster."""
+_OMIT_LAB_HINT = "omit --lab to run the scenario on real nodes"
 _SETTING_NAMES = {"replicas": "n"}
 
 
@@ -42,7 +44,7 @@ def create_lab_run(scenario: Scenario) -> Run:
     if any(len(name) > 1 for name in dcs):
         raise ConfigError(
             "the lab supports only single-letter data center names",
-            hint="omit --lab to run the scenario on real nodes",
+            hint=_OMIT_LAB_HINT,
         )
     assignments = [f"dc={''.join(name * count for name, count in dcs.items())}"]
     if not dcs:
@@ -63,7 +65,7 @@ def create_lab_run(scenario: Scenario) -> Run:
         raise ConfigError(
             "the lab does not support a configuration file's zones, capacities, node names, "
             "consistency level or replicas per data center",
-            hint="omit --lab to run the scenario on real nodes",
+            hint=_OMIT_LAB_HINT,
         )
     return Run(lab)
 
@@ -96,7 +98,7 @@ def create_lab_runner(
     except UnsupportedError as error:
         raise UnsupportedError(
             f"scenario {scenario.name!r} {error.message}",
-            hint="omit --lab to run the scenario on real nodes",
+            hint=_OMIT_LAB_HINT,
         ) from error
 
     def execute(arguments: Sequence[str], stdin: bytes, _: float | None) -> CommandResult:
@@ -112,6 +114,23 @@ def create_lab_runner(
         pause=lambda seconds: take(f"settle {math.ceil(seconds * 1000)}ms") and None,
         simulated=True,
     )
+
+
+def find_unsupported(scenario: Scenario, mistakes: Mistakes) -> None:
+    """Record every reason for which `create_lab_run` or `create_lab_runner` rejects a scenario."""
+    if not mistakes.has("cluster"):
+        with mistakes.at("cluster"):
+            create_lab_run(scenario)
+    engine = LabEngine(Run(parse_settings([])))
+    for index, step in enumerate(scenario.steps):
+        place = ("step", index, "run")
+        if step.run and not mistakes.has(*place):
+            with mistakes.at(*place):
+                try:
+                    _check_supported(engine, step)
+                except UnsupportedError as error:
+                    error.hint = _OMIT_LAB_HINT
+                    raise
 
 
 def _check_supported(engine: Engine, step: Step) -> None:
