@@ -209,7 +209,7 @@ def test_a_refusal_says_if_the_last_copies_were_never_acknowledged(
         assert not run("config set w=1")
         assert not any("acknowledged" in text for text in refusals(monkeypatch, node))
         assert not run("config set w=2", f"kill {second}")
-        with pytest.raises(kvctl.LastCopyError, match="some data$"):
+        with pytest.raises(kvctl.LastCopyError, match=r"some data$"):
             cluster.wipe(node)
 
 
