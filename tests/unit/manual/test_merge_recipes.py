@@ -32,7 +32,7 @@ def test_the_example_of_resolve_skips_a_tombstone(monkeypatch) -> None:
 
 
 @pytest.mark.parametrize(
-    "page", [".github/CHANGELOG.md", "kvctl/manual/reference/scripts-reference.md"]
+    "page", [f"kvctl/manual/reference/{guide}-reference.md" for guide in ("upgrade", "scripts")]
 )
 @pytest.mark.parametrize(("word", "count"), [("milk", 1), ("absent", 0)])
 def test_a_stage_that_may_fail_does_not_skip_the_later_ones(page, word, count) -> None:
