@@ -12,6 +12,10 @@ It asks each node which peers it reaches, and ranks those that respond:
 If the best node lacks no primary, the request keeps `needs_primaries`, so that the node checks
 that again. Otherwise, the request drops the flag, and fallback nodes complete its quorum.
 
+A slow client's search lasts for a round trip. If its timeout leaves no time for that, a read drops
+the flag, and is marked as possibly stale. A write fails instead, because later reads might go to a
+quorum of primaries that lacks it.
+
 The reports describe nodes, so all keys share them. Silence is a report too. If no other node
 reaches the silent one, it also becomes the last resort for other requests (`routing`). A busy
 client renews the reports before they expire, so only its first requests wait for silence.
@@ -27,9 +31,11 @@ from math import inf
 from typing import NamedTuple
 
 from kvctl.client.attempts import AttemptOutcome
+from kvctl.client.outcome import rejection_error
 from kvctl.client.reachability import ask_reachable, read_answer
 from kvctl.client.request import Pending
 from kvctl.client.topology_refresh import RefreshLoop
+from kvctl_node.errors import FailureKind, StoreError
 from kvctl_node.protocol.client_messages import ClientPut, Failed
 from kvctl_node.protocol.primary_quorums import PrimaryQuorum, count_shortfall
 
@@ -40,9 +46,13 @@ SILENT_WAIT_S = 0.05
 LIFETIME_S = 1.0
 """How long a report is used, which matches the default interval between the nodes' probes."""
 WAIT_SHARE = 0.25
-"""The largest fraction of its remaining time that a request spends on the search."""
+"""The fraction of its remaining time that a request spends on the search, unless it is slow."""
 LEFT_MIN_S = 0.1
 """The time that a request has left after the search, however short its timeout is."""
+SEARCH_ROUND_TRIPS = 1.5
+"""The length of a slow client's search, if its timeout allows."""
+ROUND_TRIP_MARGIN = 1.1
+"""The factor by which a round trip may exceed that of the redirect."""
 
 
 @dataclass
@@ -68,7 +78,7 @@ class _Search(NamedTuple):
     began_at: float
     ends_at: float
     delay_s: float
-    """How long the redirect took, if that is known. A report may take as long."""
+    """How long the redirect took. A report may take as long."""
 
     @property
     def primaries(self) -> list[str]:
@@ -78,9 +88,14 @@ class _Search(NamedTuple):
 class PrimarySearch:
     """The reports that one client has collected, and the requests that are waiting for them."""
 
-    def __init__(self, loop: RefreshLoop, assign: Callable[[Pending, float], None]) -> None:
-        """`assign` starts the next attempt of a request."""
-        self._loop, self._assign = loop, assign
+    def __init__(
+        self,
+        loop: RefreshLoop,
+        assign: Callable[[Pending, float], None],
+        fail: Callable[[Pending, StoreError, float], None],
+    ) -> None:
+        """`assign` starts the next attempt of a request, and `fail` ends the request."""
+        self._loop, self._assign, self._fail = loop, assign, fail
         self._reports: dict[str, _Report] = {}
         self._running_since = -inf
         self.waiting: dict[Pending, _Search] = {}
@@ -88,10 +103,8 @@ class PrimarySearch:
     def begin(self, pending: Pending, redirect: Failed, now: float) -> None:
         """Take over a request that its node has redirected. `advance` sends it on."""
         assert pending.node is not None
-        left_s = pending.deadline - now
-        ends_at = now + min(WAIT_SHARE * left_s, left_s - LEFT_MIN_S)
-        is_first_attempt = not (pending.attempts.avoided or pending.attempts.route)
-        delay_s = now - pending.started_at if is_first_attempt else 0.0
+        delay_s = now - max(pending.started_at, pending.attempt_began)
+        ends_at = now + _search_time_s(pending.deadline - now, delay_s)
         quorums = redirect.primary_quorums
         self.waiting[pending] = _Search(quorums, pending.node, now, ends_at, delay_s)
         pending.record_attempt(AttemptOutcome.LACKED_PRIMARIES, message=redirect.message)
@@ -106,19 +119,30 @@ class PrimarySearch:
         for pending, search in list(self.waiting.items()):
             if pending.done or pending.reply is not None:
                 del self.waiting[pending]
-            elif self._find_route(pending, search, now):
+                continue
+            reports = self._collect_reports(search, now)
+            if pending.writes and now >= search.ends_at and _is_cut_short(search, reports):
+                del self.waiting[pending]
+                self._fail(pending, _out_of_time_error(pending), now)
+            elif self._find_route(pending, search, reports, now):
                 del self.waiting[pending]
                 pending.retry_at = 0.0
                 self._assign(pending, now)
 
-    def _find_route(self, pending: Pending, search: _Search, now: float) -> bool:
-        """Give the request its route. Return False if it must keep waiting."""
-        nodes = self._eligible_nodes(search)
+    def _collect_reports(self, search: _Search, now: float) -> dict[str, _Report]:
+        """Return the reports that are recent enough for a search."""
         reports: dict[str, _Report] = {}
-        for node in nodes:
+        for node in self._eligible_nodes(search):
             report = self._poll(node, now, search.delay_s)
             if report.as_of >= search.began_at - LIFETIME_S - report.round_trip_s:
                 reports[node] = report
+        return reports
+
+    def _find_route(
+        self, pending: Pending, search: _Search, reports: dict[str, _Report], now: float
+    ) -> bool:
+        """Give the request its route. Return False if it must keep waiting."""
+        nodes = self._eligible_nodes(search)
         ranked = self._rank(pending, search, reports)
         shortfall, best = ranked[0]
         route = tuple(node for _, node in ranked)
@@ -200,6 +224,33 @@ class PrimarySearch:
         elif check.started_at > report.as_of:
             report.reachable, report.is_silent = frozenset(), True
         report.as_of = max(report.as_of, check.started_at)
+
+
+def _search_time_s(left_s: float, round_trip_s: float) -> float:
+    """Return how long a search may take, if its request has `left_s` until its deadline."""
+    usual_s = min(WAIT_SHARE * left_s, left_s - LEFT_MIN_S)
+    affordable_s = left_s - ROUND_TRIP_MARGIN * round_trip_s
+    return max(usual_s, min(SEARCH_ROUND_TRIPS * round_trip_s, affordable_s))
+
+
+def _is_cut_short(search: _Search, reports: dict[str, _Report]) -> bool:
+    """Return whether a search has ended too early to rule out a quorum of primaries.
+
+    It has not if the redirector, which is known to be running, has had time to report.
+    """
+    had_round_trip = search.ends_at - search.began_at >= ROUND_TRIP_MARGIN * search.delay_s
+    if had_round_trip or search.redirector in reports:
+        return False
+    unheard = {*search.primaries} - reports.keys() - {search.redirector}
+    running = {node for node, report in reports.items() if report.reachable}
+    return bool(unheard) and not count_shortfall(search.quorums, unheard | running)
+
+
+def _out_of_time_error(pending: Pending) -> StoreError:
+    message = f"{pending.attempts[-1].message}; no time is left to find a node that reaches more"
+    hint = "retry with a longer timeout"
+    failed = Failed(pending.request.id, FailureKind.UNAVAILABLE, message, hint)
+    return rejection_error(pending, failed)
 
 
 def _is_plain_delete(pending: Pending) -> bool:

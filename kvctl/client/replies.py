@@ -173,7 +173,7 @@ class ReplyHandler(Dispatcher):
         if self._search is None:
             from kvctl.client.primary_search import PrimarySearch  # noqa: PLC0415 - keeps `kvctl get` fast
 
-            self._search = PrimarySearch(cast(RefreshLoop, self), self._assign)
+            self._search = PrimarySearch(cast(RefreshLoop, self), self._assign, self._fail)
         self._search.begin(pending, redirect, now)
 
     def _on_redirect(self, pending: Pending, redirect: Failed, now: float) -> None:

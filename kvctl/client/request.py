@@ -137,6 +137,8 @@ class Pending(msgspec.Struct, eq=False):
     """The user's callback, called once when the request is done."""
     on_settled: Callable[[Pending], None] | None = None
     """The batch's bookkeeping callback. It runs before `on_done`, at the end of a turn."""
+    attempt_began: float = 0.0
+    """Time at which the current attempt began, or 0 for a first attempt on the fast path."""
     retry_at: float = 0.0
     """Earliest time for the next attempt."""
     ttl_ms: int | None = None
@@ -366,7 +368,7 @@ class Pending(msgspec.Struct, eq=False):
     def _set_attempt_times(
         self, now: float, clock: ClientClock, attempt_s: float, node_s: float
     ) -> None:
-        self.attempt_ends = now + attempt_s
+        self.attempt_began, self.attempt_ends = now, now + attempt_s
         self.follow_clock(clock)
         if isinstance(self.request, ClientPut):
             # Use `now` instead of a new clock reading, which can be later on a busy host.

@@ -244,7 +244,7 @@ class SimulatedCluster(SimulatedHosts):
         *,
         limit: int = 64,
         prefix: str = "",
-        **fields: int,
+        **fields: int | bytes,
     ) -> ClientReply:
         """Request one page of a scan, starting at `cursor`. `fields` are passed to `ClientScan`."""
         request_id = next(self._ids)

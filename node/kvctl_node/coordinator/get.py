@@ -8,7 +8,8 @@ and tracks what each replica holds.
 Only authoritative responses count toward R. A replica that is rebuilding or has a corrupt record
 cannot prove that the key is absent. With fewer than R authoritative responses, the get fails with
 `unavailable` rather than returning "not found". A fallback that has the key counts too, but only
-in place of a primary that cannot (`primary_preference`), and the response then says so.
+in place of a primary that cannot (`primary_preference`), and the response then says so. It
+also does if the key's range is moving, and writes cannot get their quorum on this node.
 
 The coordinator keeps collecting replies after it responds, and then repairs the stale replicas.
 Blocking read repair runs before the response instead. See `read_repair` for both. With
@@ -66,6 +67,8 @@ _NO_REPAIR = int(RepairMode.NONE)
 class GetCoordinator(RequestCoordinator):
     """Coordinator for a single get, on a node that is in the key's replica plan."""
 
+    missing_pending: tuple[str, ...] = ()
+    """The result of `ReplicaPlanner.find_missing_pending`, if the key's range is moving."""
     _held_before_repair: dict[str, bytes] | None = None
     """The record that each node returned, once blocking read repair has started to replace them."""
 
@@ -199,15 +202,16 @@ class GetCoordinator(RequestCoordinator):
             tuple(self._quorum.acked),
             self._plan.degraded,
             self._explanation() if self._request.explain or self._request.lists else None,
-            self._missing_primaries() if self._plan.fallbacks else (),
+            self._missing_primaries() if self._plan.fallbacks or self.missing_pending else (),
         )
 
     def _missing_primaries(self) -> tuple[str, ...]:
-        """Return the primaries that did not count, if fewer than R did."""
+        """Return the primaries for lack of which the result may be stale."""
         plan, acked = self._plan, self._quorum.acked
-        if self._quorum.groups[0].count_primaries(acked) >= self._r:
-            return ()
-        return tuple(sort_names({*plan.by_node.values(), *plan.missing}.difference(acked)))
+        missing = {*self.missing_pending}
+        if self._quorum.groups[0].count_primaries(acked) < self._r:
+            missing |= {*plan.by_node.values(), *plan.missing}.difference(acked)
+        return tuple(sort_names(missing))
 
     def _blocking_quorum_size(self) -> int:
         """Return how many responses a blocking read needs: the larger of R and N - R + 1."""

@@ -100,14 +100,14 @@ class GetBatcher(NamedTuple):
         """Return the batches to start and the gets to coordinate individually. HOT PATH.
 
         A get is not batched if it has non-default options or a short deadline, if a primary is
-        unreachable, or if the local record is corrupt or its absence proves nothing. A get whose
-        record exceeds its `bytes_max` is rejected. The caller must ensure that local records are
-        authoritative (`ReplicaAuthority.all_authoritative`).
+        unreachable, if its result may be stale, or if the local record is corrupt or its absence
+        proves nothing. A get whose record exceeds its `bytes_max` is rejected. The caller must
+        ensure that local records are authoritative (`ReplicaAuthority.all_authoritative`).
 
         A get without read repair can be batched, because only a detached get ever repairs.
         """
         here, table, validate = self.here, self.table, self.validator.validate
-        read, partition_of = here.storage.get, here.ring.map.partition_of
+        read, partition_of, moving = here.storage.get, here.ring.map.partition_of, here.ring.moving
         level = extract_level(requests[0].r)
         batchable_r = (level,) if level else here.quorum.default_r_values
         min_deadline_ms = min_batch_deadline_ms(here, now)
@@ -126,7 +126,9 @@ class GetBatcher(NamedTuple):
             ):
                 partition = partition_of(key)
                 bucket = grouper.bucket_for(partition)
-                if bucket is not None:
+                if bucket is not None and not (
+                    partition in moving and self._may_be_stale(request, partition, now)
+                ):
                     try:
                         record = read(partition, key) or self._confirm_absence(partition, key)
                     except CorruptRecordError:
@@ -142,6 +144,10 @@ class GetBatcher(NamedTuple):
             unbatched.append(request)
         parts = grouper.batches()
         return [GetBatch(here, table, client, *part, now) for part in parts], unbatched
+
+    def _may_be_stale(self, request: ClientGet, partition: int, now: Instant) -> bool:
+        level = self.here.quorum.reads[request.r].level
+        return bool(self.planner.find_missing_pending(partition, request.mode, level, now))
 
     def _confirm_absence(self, partition: int, key: bytes) -> Record | None:
         """Return `NO_RECORD` if the lack of a local record counts toward R, or else None."""

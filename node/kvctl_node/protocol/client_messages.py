@@ -323,8 +323,9 @@ class GetDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=34):
     degraded: bool = False
     explanation: dict[str, Any] | None = None
     missing_primaries: tuple[str, ...] = ()
-    """The primary replicas that did not count, if fallback nodes completed the read quorum. The
-    result may then be stale."""
+    """The primary replicas that did not count, if fallback nodes completed the read quorum. If the
+    key's range is moving, also those that the coordinator lacks for a write quorum of its other
+    replica set. The result may then be stale."""
 
 
 class ScanDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=35):

@@ -214,13 +214,27 @@ def test_redirect_is_not_counted_as_a_request():
 
 
 @pytest.mark.parametrize(
+    ("fields", "redirected"),
+    [({}, True), ({"may_redirect": False}, False), ({"w": 1, **BLIND}, False)],
+)
+def test_fallback_does_not_make_up_for_a_late_primary_that_reaches_the_third(fields, redirected):
+    cluster = LateCluster(config=make_config())
+    cluster.cut.add(("n1", "n2"))
+    apply_stage(cluster, Stage(0, between(["n1"], ["n3"], LATE_S)))
+    cluster.run_for(10)
+    key = key_with(cluster, {"n1", "n2", "n3"})
+    assert is_redirected(cluster, "put", key, **fields) == redirected
+
+
+@pytest.mark.parametrize(
     ("prefix", "fields", "redirected"), [("", {}, False), ("", STRICT, True), ("lin:", {}, True)]
 )
-def test_only_a_sloppy_request_counts_on_a_fallback_instead_of_a_late_primary(
+def test_only_a_sloppy_request_stays_with_a_late_primary_if_the_third_is_down(
     prefix, fields, redirected
 ):
     cluster = pinned_cluster("n3", config=make_config())
     cluster.stop("n2")
+    cluster.liveness.health["n3"].unusable = ("n2",)
     key = key_with(cluster, {"n1", "n2", "n3"}, prefix)
     assert is_redirected(cluster, "put", key, **fields) == redirected
 
