@@ -77,6 +77,11 @@ class Attempts(tuple[Attempt, ...]):
         return {node for attempt in self for node in attempt.rules_out}
 
     @property
+    def nodes_used_up(self) -> int:
+        """The number of nodes that were ruled out by an attempt of their own."""
+        return sum(attempt.node in attempt.rules_out for attempt in self)
+
+    @property
     def unanswered(self) -> list[str]:
         """The nodes of the attempts that the client gave up on without a response."""
         return self.nodes(AttemptOutcome.TIMED_OUT, AttemptOutcome.DISCONNECTED)

@@ -155,12 +155,16 @@ class PrimarySearch:
                 return False
         if shortfall or earlier not in (None, best):
             pending.accept_fallbacks()
-        # If the fallback nodes reject a delete, it must not go on to a silent primary.
-        skips_primaries = _is_plain_delete(pending) and {*route}.isdisjoint(search.primaries)
+        if earlier is not None:
+            route = (earlier, *route)
+        # A rejected delete must not go on to a silent node, where its outcome would be unknown.
+        may_be_rejected = _is_plain_delete(pending) and (
+            shortfall or {*route}.isdisjoint(search.primaries)
+        )
         pending.attempts = pending.attempts.with_route(
-            route if earlier is None else (earlier, *route),
+            route,
             searched_s=now - search.began_at,
-            rules_out=search.primaries if skips_primaries else (),
+            rules_out=[node for node in nodes if may_be_rejected and node not in route],
         )
         return True
 

@@ -33,7 +33,7 @@ def _may_try_another_node(pending: Pending) -> bool:
 
     A request for the topology has no limit, because any number of new nodes may not know it yet.
     """
-    has_retries_left = len(pending.attempts.avoided) < REJECTIONS_MAX - 1
+    has_retries_left = pending.attempts.nodes_used_up < REJECTIONS_MAX - 1
     return has_retries_left or isinstance(pending.request, ClientDescribe)
 
 

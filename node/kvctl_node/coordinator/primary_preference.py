@@ -86,16 +86,6 @@ def redirect_to_primaries(
     )
 
 
-def is_futile_delete(request: ClientPut, plan: ReplicaPlan) -> bool:
-    """Return whether the request is a plain delete that would consult no primary.
-
-    Such a delete would not supersede what the primaries hold, so the key would return.
-    """
-    if request.value is not None or request.kind != PutKind.OVERWRITE:
-        return False
-    return not any(group.count_primaries(group.nodes) for group in plan.read_plan.quorum(1).groups)
-
-
 def is_reachability_query(request: ClientPut | ClientGet) -> bool:
     """Return whether a client is asking which nodes this one can coordinate with."""
     return type(request) is ClientGet and not request.key and request.needs_primaries

@@ -25,7 +25,8 @@ If a replica reports an unknown version, the write first gets a replacement dot 
 that version (`kvctl_node.causality.dvvset` explains why a new dot is needed). This happens at most
 once, and until then readers may see both versions as siblings. An overwrite that cannot get a
 replacement dot instead replicates again until later writes have superseded the older versions.
-Retries always read from the replicas first. See `read_before_write` for both cases.
+Retries always read from the replicas first. See `read_before_write` for both cases, and
+`plain_delete` for an overwrite without a value that lacks R primaries.
 """
 
 from typing import Final
@@ -46,7 +47,13 @@ from kvctl_node.coordinator.base import (
 )
 from kvctl_node.coordinator.fanout import fan_out, store_hints_for_unreachable, store_local_hints
 from kvctl_node.coordinator.log_trimming import on_stable
-from kvctl_node.coordinator.primary_preference import is_futile_delete
+from kvctl_node.coordinator.plain_delete import (
+    has_no_primary,
+    have_primaries_responded,
+    is_plain_delete,
+    lacks_primaries,
+    shows_key,
+)
 from kvctl_node.coordinator.put_responses import record_write_event
 from kvctl_node.coordinator.put_states import PutState
 from kvctl_node.coordinator.quorum import Quorum
@@ -116,6 +123,8 @@ class PutCoordinator(RequestCoordinator):
     """Whether any replica reported a different previous record, even after the response."""
     _backlogged: tuple[str, ...] = ()
     """The nodes whose flush backlog kept them from reporting their versions."""
+    _refused_by: tuple[str, ...] = ()
+    """The nodes that refused to store the put, for any reason."""
 
     def __init__(
         self,
@@ -148,7 +157,7 @@ class PutCoordinator(RequestCoordinator):
         if self._quorum.is_missed:
             self.reject(self.too_few_reachable())
             return
-        if self._plan.fallbacks and is_futile_delete(request, self._plan):
+        if self._plan.fallbacks and is_plain_delete(request) and has_no_primary(self._plan):
             self.reject(put_responses.no_primary_for_delete(self.origin.request_id, self._plan))
             return
         if not here.storage.accepts_writes():
@@ -207,6 +216,8 @@ class PutCoordinator(RequestCoordinator):
                 self._quorum.add_ack(sender)
                 self._check_acks(now)
         elif isinstance(message, ReplicaRefused):
+            if self._state is not _READING:
+                self._refused_by += (sender,)
             if self._state is _OVERWRITING and message.reason == FLUSH_BACKLOG:
                 self._backlogged += (sender,)
             self.on_link_lost(sender, now)
@@ -260,12 +271,22 @@ class PutCoordinator(RequestCoordinator):
         """
         here, read_plan = self.here, self._plan.read_plan
         minted = None
-        if not (read_plan.degraded and read_plan.quorum(here.quorum.r).is_missed):
+        if not (read_plan.degraded and self._must_read_first()):
             minted = here.replica.overwrite(self._partition, self._request, now.wall_ms)
         if minted is None:
             self._start_read(now)
         else:
             self._replicate(_OVERWRITING, minted, now)
+
+    def _must_read_first(self) -> bool:
+        """Return whether too few nodes are reachable to rely on their reports."""
+        here, request = self.here, self._request
+        if self._plan.read_plan.quorum(here.quorum.r).is_missed:
+            return True
+        if request.value is not None or not lacks_primaries(self._plan, here.quorum.r):
+            return False
+        local = here.replica.read_or_none(self._partition, request.key)
+        return local is None or not shows_key(decode_object(local.content))
 
     def _restore(self, now: Instant) -> None:
         """Store versions from a backup, superseding those that the client's context covers.
@@ -337,6 +358,12 @@ class PutCoordinator(RequestCoordinator):
         applied and overwritten, in which case a new dot would resurrect a superseded value.
         """
         prior.add_local_changes()
+        if is_plain_delete(self._request) and not (
+            shows_key(prior.merged) or have_primaries_responded(prior.quorum)
+        ):
+            failed = put_responses.key_not_found(self.origin.request_id, prior.quorum, self._plan)
+            self.reject(failed)
+            return
         earlier = prior.adopt_earlier(self._client_context, now, was_in_flight=self.origin.stored)
         if earlier is not None:
             request, state = self._request, _REPLICATING
@@ -551,12 +578,25 @@ class PutCoordinator(RequestCoordinator):
     def _succeed(self) -> None:
         """Acknowledge the put, provided that the local record still counts toward W."""
         replica = self.here.replica
-        if self.actor_epoch == replica.identity.actor_epoch or replica.reapply(
+        if self._request.value is None and self._may_have_missed_key():
+            self._fail_replicating()
+        elif self.actor_epoch == replica.identity.actor_epoch or replica.reapply(
             self._partition, self._request.key, self._minted.record
         ):
             self.respond(self._success())
         else:
             self.respond(put_responses.local_copy_lost(self.origin.request_id, self.here.name))
+
+    def _may_have_missed_key(self) -> bool:
+        """Return whether a stored plain delete has neither found a version nor ruled one out."""
+        if self._state is not _OVERWRITING:
+            return False
+        if have_primaries_responded(self._report_quorum(), self._refused_by):
+            return False
+        if self._reports is not None and shows_key(self._reports.merged):
+            return False
+        base = self._minted.base.content
+        return not (base and shows_key(decode_object(base)))
 
     def _success(self) -> PutDone:
         minted, acked = self._minted, self._quorum.acked

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from kvctl_node.causality.causal_context import fold_dot, fold_gaps, fold_version, highest_by_actor
 from kvctl_node.causality.dvvset import encode_context
+from kvctl_node.config.node_order import sort_names
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.errors import (
     READS,
@@ -164,6 +165,22 @@ def no_primary_for_delete(request_id: int, plan: ReplicaPlan) -> Failed:
         request_id,
         FailureKind.UNAVAILABLE,
         f"cannot delete the key without a primary replica: {describe_reachable(plan.read_plan)}",
+        UNREACHABLE_HINT,
+        cause=FailureCause.NO_QUORUM,
+    )
+
+
+def key_not_found(request_id: int, reads: Quorum, plan: ReplicaPlan) -> Failed:
+    """Return the failure for a plain delete whose read neither found the key nor ruled it out."""
+    read_plan = plan.read_plan
+    primaries = {*read_plan.by_node.values(), *read_plan.missing}
+    silent = sort_names(primaries.difference(reads.acked, reads.inconclusive))
+    noun = "replica" if len(silent) == 1 else "replicas"
+    return Failed(
+        request_id,
+        FailureKind.UNAVAILABLE,
+        f"cannot find the key to delete it: primary {noun} {', '.join(silent)} did not respond, "
+        "and may have it",
         UNREACHABLE_HINT,
         cause=FailureCause.NO_QUORUM,
     )

@@ -2,12 +2,13 @@
 
 **Read before write.** An overwrite supersedes the existing versions. The coordinator normally takes
 them from its own record (`Replica.overwrite`), and replicas report any others with their
-acknowledgments. It must query the replicas first, with a `PriorRead`, in two cases:
+acknowledgments. It must query the replicas first, with a `PriorRead`, in these cases:
 
 * The put is a retry, so an earlier attempt may have been applied.
 * The local record is corrupt, unverified or otherwise not authoritative.
+* The put deletes a key that this node lacks, without R reachable primaries (`plain_delete`).
 
-Either way, a `ReadResolver` collects what the replicas held when the put arrived, until it has R
+Each time, a `ReadResolver` collects what the replicas held when the put arrived, until it has R
 authoritative responses. If too few replicas are reachable for that, a sloppy overwrite waits for
 all reachable replicas and supersedes their versions. Versions known only to other replicas remain
 as siblings, so nothing is lost.
