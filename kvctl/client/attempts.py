@@ -44,7 +44,7 @@ class Attempt(msgspec.Struct, frozen=True):
     message: str = ""
     """The node's explanation, if it lacked primaries."""
     route: tuple[str, ...] = ()
-    """The nodes to try next, best first, once `primary_search` has found them."""
+    """The nodes to try next, best first, as `primary_search` or the rejection of a scan names."""
     searched_s: float = 0.0
     """The time that the search for `route` took."""
 

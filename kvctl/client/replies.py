@@ -8,7 +8,7 @@ from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
 from kvctl.client.outcome import is_retryable, rejection_error
 from kvctl.client.read_window import SMALL_BYTES
-from kvctl.client.request import Pending, PendingGet
+from kvctl.client.request import Pending, PendingGet, PendingPage
 from kvctl.client.topology_refresh import RefreshLoop
 from kvctl_node.errors import FailureKind, ProtocolError
 from kvctl_node.protocol.client_messages import (
@@ -150,9 +150,17 @@ class ReplyHandler(Dispatcher):
         if failed.busy:
             self._on_key_busy(pending, failed, now)
             return
+        self._on_rejected(pending, failed, now)
+
+    def _on_rejected(self, pending: Pending, failed: Failed, now: float) -> None:
+        """Try another node if one may succeed, and otherwise end the request's attempts."""
         if failed.has_value and isinstance(pending, PendingGet):
             pending.has_stale_value = True
+        if failed.relay and isinstance(pending, PendingPage):
+            pending.carry(failed.relay)
         if is_retryable(failed):
+            # A scan may have to return to a node that added to its relay.
+            avoids_node, route = not failed.relay, failed.silent
             if pending.refusal is not None and (
                 self.router.is_remote(pending.node or "")
                 or (
@@ -164,7 +172,9 @@ class ReplyHandler(Dispatcher):
                 failed = pending.refusal
             if _may_try_another_node(pending) and self.router.has_untried_node(pending):
                 pending.refusal = failed
-                pending.record_attempt(AttemptOutcome.REJECTED, avoids_node=True)
+                pending.record_attempt(
+                    AttemptOutcome.REJECTED, avoids_node=avoids_node, route=route
+                )
                 self._assign(pending, now)
                 return
         self._give_up(pending, rejection_error(pending, failed), now)

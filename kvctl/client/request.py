@@ -382,12 +382,17 @@ class Pending(msgspec.Struct, eq=False):
             )
 
     def record_attempt(
-        self, outcome: AttemptOutcome, *, avoids_node: bool = False, message: str = ""
+        self,
+        outcome: AttemptOutcome,
+        *,
+        avoids_node: bool = False,
+        message: str = "",
+        route: tuple[str, ...] = (),
     ) -> None:
         """Add the current attempt to `attempts`. With `avoids_node`, its node gets no other."""
         assert self.node is not None
         rules_out = (self.node,) if avoids_node else ()
-        self.attempts = self.attempts.add(Attempt(self.node, outcome, rules_out, message))
+        self.attempts = self.attempts.add(Attempt(self.node, outcome, rules_out, message, route))
 
     def abandon_attempt(self, outcome: AttemptOutcome, *, avoids_node: bool = False) -> None:
         """Stop waiting for the current attempt, which was sent and may have been applied."""
@@ -545,6 +550,10 @@ class PendingPage(Pending):
     """A submitted scan request, whose result is a `Page`."""
 
     answer = (ScanDone,)
+
+    def carry(self, relay: bytes) -> None:
+        """Take what one coordinator has read to the next (`kvctl_node.coordinator.scan_relay`)."""
+        self.request = msgspec.structs.replace(self.request, relay=relay)
 
     def result(self) -> Page:
         """Block until the page has been read, and return it as a `Page`.

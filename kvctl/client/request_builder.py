@@ -445,6 +445,7 @@ class RequestBuilder:
             complete=bool(complete),
             stop_partition=stop_partition,
             digests=digests,
+            relay=b"" if via is None and not partial else None,
         )
         pending = self.generic_request(PendingPage, request, via)
         pending.quorum_name = _name_of(r)

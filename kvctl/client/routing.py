@@ -239,7 +239,7 @@ class Router:
     def _rank(self, node: str, readiness: Readiness, pending: Pending) -> _Rank:
         """Rank a node. A remote one comes after the local nodes that have not failed."""
         route = pending.attempts.route
-        is_on_route = readiness is Readiness.HEALTHY and node in route
+        is_on_route = readiness <= Readiness.TO_CONNECT and node in route
         position = route.index(node) if is_on_route else len(route)
         if pending.is_linearizable:  # Neither distance nor a missing connection moves the key.
             readiness = max(readiness, Readiness.TO_CONNECT)

@@ -253,8 +253,16 @@ class SimulatedCluster(SimulatedHosts):
         return self.await_reply(request_id)
 
     def scan_keys(self, via: str, cursor: ScanCursor, *, prefix: str = "") -> ScanDone:
-        """Return one page of keys, starting at `cursor`. Raise `StoreError` if the scan fails."""
-        return expect_reply(self.scan(via, cursor, prefix=prefix, keys_only=True), ScanDone)
+        """Return one page of keys, starting at `cursor`. Raise `StoreError` if the scan fails.
+
+        In a network partition, the page continues on the nodes that `via` cannot reach.
+        """
+        first = reply = self.scan(via, cursor, prefix=prefix, keys_only=True, relay=b"")
+        while isinstance(reply, Failed) and (
+            others := [name for name in reply.silent if not self.hosts[name].paused]
+        ):
+            reply = self.scan(others[0], cursor, prefix=prefix, keys_only=True, relay=reply.relay)
+        return expect_reply(reply if isinstance(reply, ScanDone) else first, ScanDone)
 
     def describe(self, via: str) -> ClusterMap:
         """Return the topology as node `via` sees it."""

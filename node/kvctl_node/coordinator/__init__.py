@@ -9,9 +9,10 @@ Suggested reading order:
    `primary_preference` keeps fallback nodes out of a quorum that primary replicas can form.
 4. `base`: the base class and shared dependencies of all coordinators.
 5. `put`, `get`, `scan`: one coordinator per request type. Puts also use `put_states`,
-   `read_before_write`, `fanout`, `put_responses`, `parked_put` and `log_trimming`. Gets use
-   `read_repair`. `update` is the put of a counter or a set, and `restore` decodes the put of a
-   backup's record. `scan_digests` lets a scan read one replica of each range.
+   `read_before_write`, `plain_delete`, `fanout`, `put_responses`, `parked_put` and `log_trimming`.
+   Gets use `read_repair`. `update` is the put of a counter or a set, and `restore` decodes the put
+   of a backup's record. `scan_digests` lets a scan read one replica of each range, and
+   `scan_relay` lets it read both sides of a network partition.
 6. `read_resolver`: merging the responses of replicas that disagree.
 7. `in_flight`: the request table, which delivers replies and deadlines to coordinators.
 8. `batch`, `put_batch`, `get_batch`: requests from one frame that share messages and a quorum.

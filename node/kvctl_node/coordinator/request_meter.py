@@ -68,7 +68,7 @@ def counted_operation(request: ClientGet | ClientPut | ClientScan) -> str:
 def _is_redirect(failed: Failed) -> bool:
     """Return whether a response only tells the client how to resend its request."""
     is_for_another_node = failed.redirect or failed.kind == FailureKind.NOT_OWNER
-    return is_for_another_node or failed.busy or failed.size_bytes > 0
+    return is_for_another_node or failed.busy or failed.size_bytes > 0 or bool(failed.relay)
 
 
 @dataclass(slots=True)

@@ -25,7 +25,8 @@ hash (see `scan_digests`). The rest of this description applies unchanged.
 
 R replicas of every range in the page must respond, or the scan fails with `unavailable`, so a page
 never silently omits a key. A partial scan returns the page anyway, with a list of the ranges that
-had no quorum. It also returns the readable records of a replica that has corrupt ones.
+had no quorum. It also returns the readable records of a replica that has corrupt ones. In a network
+partition, some of the responses can come from another coordinator (see `scan_relay`).
 
 Deleted and expired keys are omitted, but only the merge can tell which keys those are, so they
 count toward each replica's limit. If they leave the page less than half full, the coordinator asks
@@ -42,12 +43,12 @@ primaries hold. Two more rules apply to them:
 A scan is not a snapshot: concurrent writes may or may not appear.
 """
 
-from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from itertools import chain
-from operator import attrgetter
+
+import msgspec
 
 from kvctl_node.causality.dvvset import (
     Sibling,
@@ -72,9 +73,23 @@ from kvctl_node.coordinator.base import (
     UnfinishedRequest,
 )
 from kvctl_node.coordinator.scan_digests import DIGEST_RANGES_MAX, assign_hashes, find_unmatched
-from kvctl_node.errors import CORRUPTION_HINT, UNREACHABLE_HINT, CorruptRecordError, FailureKind
+from kvctl_node.coordinator.scan_relay import (
+    NO_RELAY,
+    Relay,
+    decode_relay,
+    entries_before,
+    fit_entries,
+    position_of,
+)
+from kvctl_node.errors import (
+    CORRUPTION_HINT,
+    UNREACHABLE_HINT,
+    CorruptRecordError,
+    FailureKind,
+    ProtocolError,
+)
 from kvctl_node.ports import Instant, Position
-from kvctl_node.protocol.client_messages import ClientScan, FailureCause, ScanDone
+from kvctl_node.protocol.client_messages import ClientScan, Failed, FailureCause, ScanDone
 from kvctl_node.protocol.events import ScanIncomplete
 from kvctl_node.protocol.peer_messages import (
     CORRUPT_RECORDS,
@@ -99,8 +114,6 @@ each may send at least this many records.
 """
 MERGED_BYTES_MAX = 4 * 1024 * 1024
 """The size at which a page ends. The pages of many nodes could otherwise overflow a frame."""
-
-_position_of = attrgetter("partition", "key")
 
 
 class _Phase(Enum):
@@ -137,6 +150,7 @@ class ScanCoordinator(RequestCoordinator):
         """The first-round responses that a second round adds to. They do not count toward R."""
         self._missed_strays: set[str] = set()
         """The nodes that did not respond in the extra round of a complete scan."""
+        self._relay = NO_RELAY
         self._hint = UNREACHABLE_HINT
         """The advice to give if too few replicas respond."""
 
@@ -150,8 +164,14 @@ class ScanCoordinator(RequestCoordinator):
         if not 0 <= request.partition < here.ring.map.partitions:
             self.fail(FailureKind.INVALID, f"unknown token range {request.partition}")
             return
+        if request.relay:
+            try:
+                self._relay = decode_relay(request.relay, here.ring.map.hash)
+            except ProtocolError as error:
+                self.fail(FailureKind.INVALID, f"malformed scan relay: {error.message}")
+                return
         nodes = here.liveness.filter_reachable(self._nodes_to_query(here.ring.map.members))
-        if self._may_use_digests(now):
+        if self._may_use_digests(now) and not self._expects_relay(nodes):
             self._phase = _Phase.DIGESTS
             self._query_digests(assign_hashes(here.ring, (here.name, *nodes), self._ranges), now)
         else:
@@ -168,12 +188,19 @@ class ScanCoordinator(RequestCoordinator):
         here, request = self.here, self._request
         return (
             request.digests
-            and not (request.complete or request.partial or request.conflicts_only)
+            and not (request.complete or request.partial or request.conflicts_only or request.relay)
             and self._read_quorum() < len(self._nodes_to_query(here.ring.map.owners[0]))
             and len(self._ranges) <= DIGEST_RANGES_MAX
             and request.deadline_ms >= now.wall_ms + 2 * here.timing.replica_timeout_ms
             and not here.digest_backoff.is_paused(now)
         )
+
+    def _expects_relay(self, reachable: Collection[str]) -> bool:
+        """Return whether so many nodes are unreachable that a range may lack its quorum here."""
+        ring = self.here.ring.map
+        unreachable = len(self._nodes_to_query(ring.members)) - len(reachable)
+        spare = len(self._nodes_to_query(ring.owners[0])) - self._read_quorum()
+        return self._request.relay is not None and unreachable > spare
 
     def _query(self, nodes: Iterable[str], now: Instant) -> None:
         """Start a round in which `nodes` and this node send all their records."""
@@ -244,7 +271,9 @@ class ScanCoordinator(RequestCoordinator):
         self._phase = _Phase.RECORDS
         pages, self._pages = self._pages, {}
         self._earlier_pages = list(pages.items())
-        self._missed_strays = set(here.ring.map.members) - pages.keys()
+        self._missed_strays = set(here.ring.map.members) - pages.keys() - self._relay.strays_read
+        if pages.keys() - self._relay.strays_read:  # The relayed nodes were read before these.
+            self._relay = msgspec.structs.replace(self._relay, unproven={})
         self._renew_round(now)
         self._query(here.liveness.filter_reachable(tuple(pages)), now)
 
@@ -291,28 +320,17 @@ class ScanCoordinator(RequestCoordinator):
     def _finish_page(self, now: Instant, *, may_retry: bool) -> None:
         """Respond or fail. With `may_retry`, read a sparse page again with a larger limit."""
         entries, horizon = self._merged_page(self._horizon())
-        short = None if self._request.partial else next(self._ranges_without_quorum(horizon), None)
-        if short is not None:
-            self.fail(
-                FailureKind.UNAVAILABLE,
-                f"read quorum not met: fewer than R={self._read_quorum()} replicas of range "
-                f"{short} responded",
-                hint=self._hint,
-                cause=FailureCause.SCAN_WITHOUT_QUORUM,
-            )
-            return
-        if self._request.complete and (unseen := self._unseen_write_quorum(horizon)):
-            self.fail(
-                FailureKind.UNAVAILABLE,
-                f"cannot read every acknowledged write: {', '.join(unseen)} did not respond, and "
-                "may hold writes that no other node has",
-                hint=self._hint,
-                cause=FailureCause.SCAN_INCOMPLETE,
-            )
+        failure = self._find_failure(horizon)
+        silent = () if failure is None else self._relay_targets()
+        if failure is not None and not silent:
+            self.reject(failure)
             return
         if may_retry and 2 * len(entries) < self._limit and (nodes := self._nodes_to_retry()):
             self._replica_limit = min(_LIMIT_GROWTH * self._replica_limit, self._replica_limit_max)
             self._query(nodes, now)
+            return
+        if failure is not None:
+            self.reject(self._add_relay(failure, silent))
             return
         self.done = True
         page = (self.origin.request_id, tuple(entries), *(horizon or END_OF_SCAN))
@@ -323,12 +341,93 @@ class ScanCoordinator(RequestCoordinator):
         responded = (name, *sorted(self._pages.keys() - {name}))
         queried = self._nodes_to_query(self.here.ring.map.members)
         unreachable = tuple(node for node in queried if node not in responded)
-        without_quorum = tuple(self._ranges_without_quorum(horizon))
+        without_quorum = tuple(self._ranges_without_quorum(horizon, self._all_unproven()))
         self.respond(ScanDone(*page, without_quorum, responded, unreachable))
+
+    def _find_failure(self, horizon: Position | None) -> Failed | None:
+        """Return the failure for a page that lacks responses, or None if it has enough."""
+        request = self._request
+        short = self._ranges_without_quorum(horizon, self._all_unproven())
+        if not request.partial and (partition := next(short, None)) is not None:
+            cause = FailureCause.SCAN_WITHOUT_QUORUM
+            message = (
+                f"read quorum not met: fewer than R={self._read_quorum()} replicas of range "
+                f"{partition} responded"
+            )
+        elif request.complete and (unseen := self._unseen_write_quorum(horizon)):
+            cause = FailureCause.SCAN_INCOMPLETE
+            message = (
+                f"cannot read every acknowledged write: {', '.join(unseen)} did not respond, and "
+                "may hold writes that no other node has"
+            )
+        elif (partition := self._find_range_to_relay(horizon)) is not None:
+            cause = FailureCause.SCAN_WITHOUT_QUORUM
+            message = (
+                f"read quorum not met: no node reaches enough replicas of range {partition}, and "
+                f"{', '.join(self._unread_nodes())} may hold its latest writes"
+            )
+        else:
+            return None
+        kind = FailureKind.UNAVAILABLE
+        return Failed(self.origin.request_id, kind, message, self._hint, cause=cause)
+
+    def _find_range_to_relay(self, horizon: Position | None) -> int | None:
+        """Return a range that no coordinator has served, and that unread nodes can write."""
+        request, owners = self._request, self.here.ring.map.owners
+        if request.relay is None or request.complete or not (unread := {*self._unread_nodes()}):
+            return None
+        served = self._relay.served | self._served_ranges(horizon)
+        for partition in self._ranges_until(horizon):
+            if partition not in served and any(
+                len(unread.intersection(nodes)) >= needed
+                for nodes, needed in self._write_quorums(owners[partition])
+            ):
+                return partition
+        return None
+
+    def _unread_nodes(self) -> tuple[str, ...]:
+        """Return the running nodes of which neither this node nor the relay has a response."""
+        here, read = self.here, self._pages.keys() | self._relay.unproven.keys()
+        queried = self._nodes_to_query(here.ring.map.members)
+        return tuple(
+            node for node in queried if node in here.liveness.connected and node not in read
+        )
+
+    def _relay_targets(self) -> tuple[str, ...]:
+        """Return the unread nodes, if this node can add to the relay.
+
+        A digest read cannot, because a merge needs the idempotency logs that its hashes omit. Nor
+        can a node with another partition map. Every relay thus has more than the one before.
+        """
+        received = self._request.relay
+        if received is None or self._phase is not _Phase.RECORDS:
+            return ()
+        if received and self._relay.ring_hash != self.here.ring.map.hash:
+            return ()
+        if self._pages.keys() <= self._relay.unproven.keys():
+            return ()
+        return tuple(sorted(self._unread_nodes(), key=lambda node: node not in self._missed_strays))
+
+    def _add_relay(self, failure: Failed, silent: tuple[str, ...]) -> Failed:
+        """Return `failure` with all responses so far, unless they are too large for a request."""
+        here, horizon = self.here, self._horizon()
+        bytes_max = min(MERGED_BYTES_MAX, here.limits.frame_bytes_max // 4)
+        strays_read = {*here.ring.map.members} - self._missed_strays
+        relay = Relay(
+            here.ring.map.hash,
+            *fit_entries(self._copies(horizon), horizon, bytes_max),
+            unproven=self._all_unproven(),
+            served=self._relay.served | self._served_ranges(horizon),
+            strays_read=frozenset(strays_read if self._reads_strays_first else ()),
+        )
+        encoded = msgspec.msgpack.encode(relay, order="deterministic")
+        if len(encoded) > here.limits.message_bytes_max // 2:
+            return failure
+        return msgspec.structs.replace(failure, relay=encoded, silent=silent)
 
     def _nodes_to_retry(self) -> list[str]:
         """Return the nodes whose responses a much larger limit would extend."""
-        if 2 * self._replica_limit > self._replica_limit_max:
+        if 2 * self._replica_limit > self._replica_limit_max or self._horizon() == self._relay.end:
             return []
         return [
             node
@@ -355,7 +454,7 @@ class ScanCoordinator(RequestCoordinator):
         return [*(page for _, page in self._earlier_pages), *self._pages.values()]
 
     def _unproven_ranges(self) -> dict[str, set[int]]:
-        """Return the ranges in which each node that counts is not authoritative.
+        """Return the ranges in which each node that responded to this one is not authoritative.
 
         The second round of a digest read does not repeat the ranges that the first one covered.
         """
@@ -366,18 +465,44 @@ class ScanCoordinator(RequestCoordinator):
                     unproven[node].update(page.unproven)
         return unproven
 
+    def _all_unproven(self) -> dict[str, set[int]]:
+        """Return the same for every node that counts, including those in the relay."""
+        return self._relay.unproven | self._unproven_ranges()
+
     def _horizon(self) -> Position | None:
         """Return the position up to which all responses are complete (None: end of the ring)."""
         ends = [Position(page.next_partition, page.next_key) for page in self._all_pages()]
-        return min((end for end in ends if end != END_OF_SCAN), default=None)
+        return min((end for end in (*ends, self._relay.end) if end != END_OF_SCAN), default=None)
 
-    def _ranges_without_quorum(self, horizon: Position | None) -> Iterator[int]:
+    def _ranges_until(self, horizon: Position | None) -> range:
+        end = self.here.ring.map.partitions if horizon is None else horizon.partition + 1
+        return range(self._request.partition, end)
+
+    def _served_ranges(self, horizon: Position | None) -> set[int]:
+        """Return the ranges for which the responses to this node are all that the page needs."""
+        if self._request.complete:
+            return set()
+        short = self._ranges_without_quorum(horizon, self._unproven_ranges())
+        served = set(self._ranges_until(horizon)).difference(short)
+        return served - {*filter(self._lacks_pending, served & self.here.ring.moving.keys())}
+
+    def _lacks_pending(self, partition: int) -> bool:
+        """Return whether the responses lack a write quorum of a moving range's other set."""
+        ring = self.here.ring
+        replicas = self._nodes_to_query(ring.moving[partition])
+        needed = ring.second_set_w(replicas, self.here.quorum.w)
+        if self._is_dc_local:
+            needed = majority(len(replicas))
+        return len(self._pages.keys() & replicas) < needed
+
+    def _ranges_without_quorum(
+        self, horizon: Position | None, unproven: Mapping[str, set[int]]
+    ) -> Iterator[int]:
+        """Yield the ranges in which the nodes of `unproven` are no read quorum."""
         owners, needed = self.here.ring.map.owners, self._read_quorum()
-        unproven = self._unproven_ranges()
         unverified = frozenset[int]().union(*unproven.values())
-        last = len(owners) - 1 if horizon is None else horizon.partition
         satisfied: set[tuple[str, ...]] = set()
-        for partition in range(self._request.partition, last + 1):
+        for partition in self._ranges_until(horizon):
             group = self._nodes_to_query(owners[partition])
             if partition in unverified:
                 if (
@@ -390,7 +515,7 @@ class ScanCoordinator(RequestCoordinator):
                 ):
                     yield partition
             elif group not in satisfied:
-                if sum(node in self._pages for node in group) < needed:
+                if sum(node in unproven for node in group) < needed:
                     yield partition
                 else:
                     satisfied.add(group)
@@ -400,13 +525,11 @@ class ScanCoordinator(RequestCoordinator):
 
         The other nodes that acknowledged such a write may have lost their data since.
         """
-        ring = self.here.ring
-        silent = self._missed_strays | (set(ring.map.members) - self._pages.keys())
+        ring, unproven = self.here.ring, self._all_unproven()
+        silent = self._missed_strays | (set(ring.map.members) - unproven.keys())
         if silent <= ring.lost:
             return ()
-        unproven = self._unproven_ranges()
-        last = ring.map.partitions - 1 if horizon is None else horizon.partition
-        for partition in range(self._request.partition, last + 1):
+        for partition in self._ranges_until(horizon):
             unseen = silent.union(node for node in unproven if partition in unproven[node])
             for nodes, needed in self._write_quorums(ring.map.owners[partition]):
                 holders = unseen.intersection(nodes)
@@ -431,12 +554,20 @@ class ScanCoordinator(RequestCoordinator):
         if ring.linearizable:
             yield owners, majority(len(owners))
 
+    def _copies(self, horizon: Position | None) -> list[ScanEntry]:
+        """Return the records before the horizon that the page is merged from."""
+        own = chain.from_iterable(
+            entries_before(page.entries, horizon) for page in self._all_pages()
+        )
+        if self._relay is NO_RELAY:
+            return list(own)
+        return self._relay.combine(own, self._served_ranges(horizon), horizon)
+
     def _merged_page(
         self, horizon: Position | None
     ) -> tuple[list[tuple[bytes, bytes]], Position | None]:
         """Return up to `limit` merged keys before the horizon, and the start of the next page."""
-        responses = [_entries_before(page.entries, horizon) for page in self._all_pages()]
-        entries, divergent = _group_by_key(list(chain.from_iterable(responses)))
+        entries, divergent = _group_by_key(self._copies(horizon))
         page: list[tuple[bytes, bytes]] = []
         size_bytes = 0
         for entry in entries:
@@ -469,12 +600,6 @@ class ScanCoordinator(RequestCoordinator):
         return content if visible is stored else encode_object(visible)
 
 
-def _entries_before(entries: Sequence[ScanEntry], horizon: Position | None) -> Sequence[ScanEntry]:
-    if horizon is None:
-        return entries
-    return entries[: bisect_left(entries, tuple(horizon), key=_position_of)]
-
-
 def _group_by_key(
     copies: Sequence[ScanEntry],
 ) -> tuple[list[ScanEntry], dict[bytes, list[ScanEntry]]]:
@@ -490,7 +615,7 @@ def _group_by_key(
         for copy in copies:
             if copy.key in divergent:
                 divergent[copy.key].append(copy)
-    return sorted(by_key.values(), key=_position_of), divergent
+    return sorted(by_key.values(), key=position_of), divergent
 
 
 def _merge_copies(copies: Sequence[ScanEntry]) -> bytes:

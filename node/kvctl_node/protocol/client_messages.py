@@ -220,6 +220,9 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     digests: bool = False
     """Whether the coordinator may read a token range from one replica, and compare the others by
     hash. The page has the same records, but does not detect corruption on those other replicas."""
+    relay: bytes | None = None
+    """The latest `Failed.relay` for this page, or empty if there has been none. With nil, the
+    coordinator returns none."""
 
 
 class ClientDescribe(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):
@@ -419,6 +422,12 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     reachable: tuple[str, ...] = ()
     """In the reply to a get of the empty key with `needs_primaries`, the nodes that this one can
     coordinate with, including itself. `cause` is 7 if its disk is full."""
+    relay: bytes = b""
+    """For a scan page, the responses that the coordinator did get, in an internal encoding. Repeat
+    the request with this value on one of the `silent` nodes, which may reach the others."""
+    silent: tuple[str, ...] = ()
+    """The nodes that did not respond to the coordinator, if one of them could finish the
+    request."""
 
 
 class FailureCause(IntEnum):

@@ -29,7 +29,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
         yield running
 
 
-def test_partial_listings_show_the_larger_side_and_report_the_gaps(
+def test_listings_read_both_sides_and_report_the_gaps_of_one(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     command = Command(monkeypatch)
@@ -37,13 +37,16 @@ def test_partial_listings_show_the_larger_side_and_report_the_gaps(
     for arguments in (("conflicts",), ("scan", "--keys-only")):
         failed = command(*arguments, "--via", "n3")
         assert failed.code == 3 and "add --partial" in failed.stderr
-        listed = command(*arguments, "--partial", "-q", "-o", "jsonl")
-        assert (listed.code, sorted(line["key"] for line in listed.lines)) == (0, KEYS)
-        assert "cannot reach n1, n2)" in listed.stderr
+        for options in ((), ("--partial",), ("--partial", "--via", "n3")):
+            listed = command(*arguments, *options, "-q", "-o", "jsonl")
+            assert (listed.code, sorted(line["key"] for line in listed.lines)) == (0, KEYS)
+            assert ("cannot reach n1, n2)" in listed.stderr) == ("--via" in options)
     minority = command("scan", "--partial", "--via", "n1")
     assert minority.code == 6 and "otherwise complete" not in minority.stderr
     assert "(n1 cannot reach n3, n4, n5)" in minority.stderr
     lookups = Lookups(open_engine(EngineOptions(cluster.name)))
+    assert lookups.conflicts().gaps == ""
+    cluster.kill("n1", "n2")
     scan = lookups.conflicts()
     assert [conflict.key for conflict in scan.keys] == KEYS
     assert "cannot reach n1, n2" in scan.gaps
@@ -52,6 +55,7 @@ def test_partial_listings_show_the_larger_side_and_report_the_gaps(
             assert list(version.clock.spans()) == [(*version.dot, version.dot[1])]
 
     cluster.heal()
+    cluster.start("n1", "n2")
     cluster.wait("converged")
     assert command("conflicts", "--partial", "-q").stderr == ""
     assert lookups.conflicts().gaps == ""
