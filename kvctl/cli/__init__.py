@@ -26,6 +26,7 @@ Other modules:
 
 * `options`: options that several commands share, and their shell completions.
 * `confirm`: the guards of commands that erase data.
+* `dry_run`: the predictions that the fault commands print with `--dry-run`.
 * `backpressure`: the notes of bulk commands that wait for the nodes to flush.
 * `stdin_arguments`: reads or rejects the argument `-`.
 * `merge_command`: runs the user's command for `--merge`.

@@ -7,6 +7,7 @@ conclusions. Nothing here performs I/O, and no caller draws conclusions of its o
 * `node_problems`: the problems that a node reports in its snapshot.
 * `assessment`: the `assess` function and its result.
 * `checks`: why `status --check` and `--check-quorum` fail, and what clients can still do.
+* `quorum_costs`: what the faults cost with other values of R and W, for `--dry-run`.
 * `status_report`: the evidence in a `ClusterStatus`, and the assessment as part of that report.
 
 The parts of an assessment:

@@ -257,7 +257,7 @@ def _describe_share(count: int, total: int, noun: str) -> str:
     return f"all {noun}" if count == total else f"{format_share(count, total)} of {noun}"
 
 
-def format_share(count: int, total: int) -> str:
+def format_share(count: float, total: int = 1) -> str:
     """Format a rounded percentage.
 
     Rounding never produces 0% or 100%; those appear only when they are exact.

@@ -95,12 +95,18 @@ class RequestModel(NamedTuple):
     """The joining and leaving members, which are never fallback nodes."""
     allow_stale: bool = False
     """The cluster's `allow_stale` setting."""
+    needs_primary_acks: bool = False
+    """Whether to count a put as failed if it reaches W only with the help of fallback nodes."""
+
+    @property
+    def level(self) -> str:
+        """The consistency level of the requests."""
+        return self.quorum.level if isinstance(self.quorum, MultiDcQuorum) else "quorum"
 
     @property
     def has_stale_reads(self) -> bool:
         """Whether a get without a read quorum falls back on a stale read."""
-        level = self.quorum.level if isinstance(self.quorum, MultiDcQuorum) else "quorum"
-        return self.allow_stale and permits_stale_read(self.quorum, level)
+        return self.allow_stale and permits_stale_read(self.quorum, self.level)
 
     def for_linearizable_keys(self) -> RequestModel:
         """Return the model for Paxos, which needs a majority of the primaries, whatever R and W."""
@@ -283,7 +289,8 @@ class _Range:
         paths = (self._path(coordinator, name) for name in plan)
         responded = {path[-1] for path in paths if state.answers_put(*path, is_paxos=is_paxos)}
         stored = responded - state.read_only
-        has_quorum = self._has_quorum(coordinator, stored, quorum.w)
+        acks = stored.intersection(self._primaries) if self._model.needs_primary_acks else stored
+        has_quorum = self._has_quorum(coordinator, acks, quorum.w)
         if self._model.is_last_write_wins or not has_quorum:
             return has_quorum
         reported = stored

@@ -1,9 +1,13 @@
 """JSON documents for injected faults and their predicted effect on availability."""
 
+from typing import Literal
+
 from msgspec import UNSET, UnsetType
 
 from kvctl.schemas.base import Document
 from kvctl_node.protocol.link_fault import LinkFault
+
+StaleCause = Literal["no_overlap", "local_level", "fallback_nodes", "allow_stale"]
 
 
 class FaultsDocument(Document):
@@ -71,10 +75,35 @@ class SideOutlook(Document, kw_only=True):
     other counts exclude them. Absent if there are none."""
 
 
-class ClusterOutlook(Document, kw_only=True):
-    """The availability predicted by `kvctl partition --dry-run` or `kvctl isolate --dry-run`.
+class QuorumOutlook(Document, kw_only=True):
+    """The predicted requests with one quorum setting, from a client that may use any node."""
 
-    Each number counts token ranges.
+    name: str
+    """`current` for the cluster's settings, or else `majority`, `one`, `fast-read` or
+    `fast-write`."""
+    n: int
+    r: int
+    w: int
+    mode: str
+    """`sloppy`, `strict`, or `linearizable` if every key is."""
+    level: str
+    """The consistency level. R and W apply only to `quorum`."""
+    get: float
+    """Share of existing keys that can be read, from 0 to 1."""
+    put: float
+    """Share of existing keys that a plain put can overwrite, from 0 to 1."""
+    stale: bool
+    """Whether a read can miss an acknowledged write, during the fault or until the replicas have
+    converged."""
+    stale_cause: StaleCause | None
+    """The first reason for that: R + W <= N, the level `local`, a quorum that needs fallback
+    nodes, or the `allow_stale` setting."""
+
+
+class ClusterOutlook(Document, kw_only=True):
+    """The prediction of `kvctl kill`, `pause`, `isolate` or `partition` with `--dry-run`.
+
+    Each integer counts token ranges.
     """
 
     partitions: int
@@ -97,3 +126,5 @@ class ClusterOutlook(Document, kw_only=True):
     sides: tuple[SideOutlook, ...]
     caveats: tuple[str, ...] = ()
     """Why more requests may fail than predicted: what is slow or lossy. Empty if nothing is."""
+    quorums: tuple[QuorumOutlook, ...] = ()
+    """The cluster's quorum settings, followed by the usual alternatives."""

@@ -279,10 +279,15 @@ class Output:
                 self.json_line(item)
         elif self.is_json:
             self.json_line(document)
-        elif self.format is OutputFormat.TABLE:
+        else:
+            self.table(table)
+
+    def table(self, table: Table) -> None:
+        """Print a table as aligned columns or plain rows. In a JSON format, print nothing."""
+        if self.format is OutputFormat.TABLE:
             if table.rows or table.title:
                 self._print_table(table)  # Headings without rows look like missing data.
-        else:
+        elif not self.is_json:
             for row in table.rows:
                 self.line("\t".join(row))
 

@@ -4,7 +4,7 @@ Network faults affect messages between nodes, unless `link` names `client` as an
 applies its own faults, persists them across restarts, and removes them when `--for` expires.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection
 from typing import Annotated
 
 import msgspec
@@ -12,12 +12,11 @@ from msgspec import Struct
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.diagnosis import revival_commands
+from kvctl.cli.dry_run import preview_cut
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
 from kvctl.cli.registration import command
 from kvctl.cli.render.faults import fault_columns
-from kvctl.client.client import fetch_description
-from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.fault_text import format_effect, format_links
@@ -25,29 +24,20 @@ from kvctl.engine.faults import FaultOptions, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.reports import DEAD, STOPPED
-from kvctl.health.availability import (
-    cluster_outlook,
-    describe_exclusions,
-    describe_side,
-    uses_r_and_w,
-)
-from kvctl.health.quorum_summary import describe_quorum
-from kvctl.health.request_model import RequestModel
-from kvctl.health.status_report import assess_status
-from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
+from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import split_list, summarize_list
-from kvctl.text.write_waits import describe_waits
 from kvctl_node.errors import Hint, InvalidRequestError
-from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link, LinkFault
+from kvctl_node.protocol.link_fault import MESSAGE_KINDS
 
 _PROCESS_STATE_TIMEOUT_S = 0.1
 """The timeout of a health check whose purpose is the state of the processes, not their replies."""
 NO_DELAY = Milliseconds(0)
 DryRun = Annotated[
     bool,
-    "Show what each side of the partition could read and write, without cutting any links.",
+    "Show what each side of the partition could read and write, and what clients could with other "
+    "values of R and W, without cutting any links.",
     Capability.EXPLAIN,
 ]
 Hidden = Annotated[
@@ -85,7 +75,7 @@ def partition(
     sides = [expand_selectors(named, split_list(group)) for group in groups]
     links, bridges = partition_links(config.names, sides)
     if dry_run:
-        show_dry_run(run, links)
+        preview_cut(run, links)
         return
     selector = LinkSelector.parse("partition", groups)
     _inject(run, selector, FaultOptions(drop=True, for_s=for_, hidden=hidden))
@@ -123,7 +113,7 @@ def isolate(
     selector = isolation_selector(nodes, inward=inward, outward=outward)
     if dry_run:
         config = run.engine.config
-        show_dry_run(run, selector.resolve(config.names, node_groups(config)))
+        preview_cut(run, selector.resolve(config.names, node_groups(config)))
         return
     _inject(run, selector, FaultOptions(drop=True, for_s=for_, hidden=hidden))
     if not hidden:
@@ -393,66 +383,3 @@ def _revival_hint(engine: Engine, node: str = "") -> Hint:
     commands = revival_commands({row.id: row.state for row in nodes if node in ("", row.id)})
     wording = "`heal` does not bring nodes back; run " + " and ".join("{}" for _ in commands)
     return Remedy(wording, *commands) if commands else ""
-
-
-# ------------------------------------------------------------------ dry run
-
-
-def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
-    """Print each side's availability if `links` were cut, without cutting them.
-
-    This uses the same calculation as the dashboard's dialog, taking into account the state of the
-    nodes and the active faults.
-    """
-    config, engine = run.engine.config, run.engine
-    status = engine.status(timeout_s=run.request_timeout_s)
-    with run.connect_builtin() as client:
-        ring = PartitionedRing.from_description(config, fetch_description(client)).active
-    cut = LinkFault(id="", kind="partition", links=tuple(links), drop=True)
-    preview = assess_status(status, config, ring).preview(faults=[cut])
-    layout, model, caveats = preview.evidence.layout, preview.model, preview.caveats
-    assert layout and model, "the ring is known"
-    quorum = layout.quorum
-    outlook = msgspec.structs.replace(cluster_outlook(model), caveats=caveats)
-    rows = [(describe_side(side),) for side in outlook.sides]
-    title = f"{describe_quorum(quorum, ring.map, config.linearizable)}; dry run, no links were cut"
-    run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
-    exclusions = describe_exclusions(config.linearizable, quorum, caveats)
-    waits = describe_waits(quorum) if uses_r_and_w(config.linearizable, quorum) else []
-    for sentence in (*exclusions, *waits, *_explain_outlook(outlook, model)):
-        run.out.note(sentence)
-
-
-def _explain_outlook(outlook: ClusterOutlook, model: RequestModel) -> Iterator[str]:
-    """Explain what clients on each side of the network partition would observe."""
-    if model.is_linearizable:
-        yield "Every key is linearizable, so reads and writes need a majority of its replicas."
-    elif any(side.writes_degraded for side in outlook.sides):
-        yield "Writes for unreachable replicas are delivered later by hinted handoff."
-        if model.quorum.mode != "strict":
-            yield "A key gets siblings if both sides write to it."
-            yield "A key also gets siblings if a side writes to it but cannot read its old value."
-    if any(side.reads_stand_ins for side in outlook.sides):
-        yield "Existing keys are those written before the network partition."
-        yield (
-            "Reading an existing key fails with exit code 3 if too few of its primary replicas "
-            "are reachable, because a fallback node that lacks the key cannot prove that the key "
-            "does not exist."
-        )
-        yield "New keys are those written on the same side during the partition."
-        yield "The other side sees new keys only after the partition heals."
-    if any(side.reads_stale for side in outlook.sides):
-        yield (
-            "With allow_stale on, a get that finds no read quorum on any side returns a primary "
-            "replica's value, if it has one. That does not apply to --via."
-        )
-    if len(outlook.sides) > 1:
-        yield (
-            "Until every node has detected the partition (`kvctl wait noticed`), a put may exit "
-            "with code 4 (outcome unknown)."
-        )
-    if any(side.no_writes or side.no_reads for side in outlook.sides):
-        yield (
-            "If a side reaches too few replicas of a key to form a quorum, put and get fail with "
-            "exit code 3."
-        )

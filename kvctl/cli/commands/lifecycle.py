@@ -10,12 +10,14 @@ from typing import Annotated
 
 from kvctl.cli.confirm import can_confirm, confirm, require_name_if_ephemeral
 from kvctl.cli.context import Invocation
+from kvctl.cli.dry_run import preview_outage
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
 from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.node_selectors import select_nodes
 from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
 from kvctl.paths import cluster_directory
 from kvctl.terminal.output import OutputFormat, Table
@@ -32,6 +34,12 @@ Nodes = Annotated[
 ]
 All = Annotated[bool, "--all", "Select all nodes in the cluster."]
 NoWait = Annotated[bool, "Return without waiting for the nodes to be ready."]
+DryRun = Annotated[
+    bool,
+    "Show the shares of keys that clients could still get and put, with the cluster's R and W and "
+    "with other values, without affecting any node.",
+    Capability.EXPLAIN,
+]
 
 
 @command("start", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -110,7 +118,14 @@ def restart(
 
 
 @command("kill", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
-def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
+def kill(
+    run: Invocation,
+    nodes: Nodes = (),
+    *,
+    everyone: All = False,
+    for_: For = None,
+    dry_run: DryRun = False,
+) -> None:
     """Kill nodes immediately (SIGKILL).
 
     Simulates a crash. No acknowledged writes are lost. Run `kvctl start NODE` to start a node
@@ -119,12 +134,24 @@ def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
     Examples:
       kvctl kill n2
       kvctl kill n1,n2 --for 30s
+      kvctl kill n1,n2 --dry-run    compare the cost with each R and W
     """
-    _show(run, "kill", _engine_for_selection(run, nodes, everyone).kill(*nodes, for_s=for_), for_)
+    engine = _engine_for_selection(run, nodes, everyone)
+    if dry_run:
+        preview_outage(run, select_nodes(engine.config, nodes), PAST_TENSE["kill"])
+    else:
+        _show(run, "kill", engine.kill(*nodes, for_s=for_), for_)
 
 
 @command("pause", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
-def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
+def pause(
+    run: Invocation,
+    nodes: Nodes = (),
+    *,
+    everyone: All = False,
+    for_: For = None,
+    dry_run: DryRun = False,
+) -> None:
     """Suspend nodes so that they stop responding (SIGSTOP).
 
     Simulates a machine that hangs, swaps heavily, or is stuck in a long garbage collection pause.
@@ -133,7 +160,11 @@ def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: Fo
       kvctl pause n2
       kvctl pause n2 --for 10s
     """
-    _show(run, "pause", _engine_for_selection(run, nodes, everyone).pause(*nodes, for_s=for_), for_)
+    engine = _engine_for_selection(run, nodes, everyone)
+    if dry_run:
+        preview_outage(run, select_nodes(engine.config, nodes), PAST_TENSE["pause"])
+    else:
+        _show(run, "pause", engine.pause(*nodes, for_s=for_), for_)
 
 
 @command("resume", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)

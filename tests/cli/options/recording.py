@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.commands import faults, node
+from kvctl.cli.commands import faults, lifecycle, node
 from kvctl.client.batch import Batch
 from kvctl.client.client import Client
 from kvctl.cluster.engine import BuiltinEngine
@@ -114,7 +114,8 @@ def record_calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
         lambda _: ChangesDocument(epoch=7, phase=next(phases), blocked_by=()),
     )
     monkeypatch.setattr(node, "WATCH_INTERVAL_S", 0)
-    record("faults", faults, "show_dry_run", _returning(None))
+    record("faults", faults, "preview_cut", _returning(None))
+    record("lifecycle", lifecycle, "preview_outage", _returning(None))
     record("recovery", Recovery, "__init__")
     record("target", client_adapter, "open_target", _returning(MemoryTarget()))
     record("target", MemoryTarget, "create_schema")

@@ -256,7 +256,7 @@ def _fault_rows() -> Iterator[Row]:
         ("partition n1 n2", (("n1", "n2"), ("n2", "n1"))),
         ("isolate n1 --in", (("n2", "n1"), ("n3", "n1"))),
     ):
-        shows = called("faults.show_dry_run", links=cut)
+        shows = called("faults.preview_cut", links=cut)
         yield row(command, "--dry-run", shows, not_called("engine.inject_fault"))
     for option, is_inward in (("--in", True), ("--out", False)):
         links = LinkSelector("isolate", (("n1",),), inward=is_inward, outward=not is_inward)
@@ -294,6 +294,9 @@ def _process_rows() -> Iterator[Row]:
             yield row(f"{name} n2", "--no-wait", called(call, wait=False))
         if name in ("stop", "kill", "pause"):
             yield row(f"{name} n2", "--for 9s", called(call, for_s=9))
+        if name in ("kill", "pause"):
+            previews = called("lifecycle.preview_outage", nodes=("n2",))
+            yield row(f"{name} n2", "--dry-run", previews, not_called(call))
     yield row("stop n2", "--timeout 7s", called("engine.stop", grace_s=7))
     yield row("restart --all", "--rolling", called("engine.restart", rolling=True))
     yield row("wipe n1", "", called("engine.wipe", force=False))

@@ -51,6 +51,7 @@ ARGUMENTS = {
     "merkle": ["n1 n2"],
     "partition": ["n1 --dry-run"],
     "isolate": ["n1 --dry-run"],
+    "kill": ["n1 --dry-run"],
     "status": ["", "--check --check-quorum"],
     "wait": ["noticed", "converged"],
     "watch": ["--initial --for 100ms"],

@@ -1,0 +1,105 @@
+"""Tests of the table of quorum settings that the fault commands print with `--dry-run`."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl_node.config import NodeSpec, QuorumConfig
+from kvctl_node.topology.cluster_map import Phase
+from tests.cli.cli_run import Command
+from tests.support.faulty_store import faulty_store, plain_config
+from tests.support.held_change import hold_change
+
+pytestmark = pytest.mark.slow
+
+
+def rows(kvctl: Command, command: str) -> dict[str, list[str]]:
+    """Return the last three cells of each row, by its R, W and mode."""
+    lines = [line.split("\t") for line in kvctl(*command.split(), "--dry-run").text.splitlines()]
+    return {" ".join(cells[1:4]): cells[4:] for cells in lines if len(cells) > 1}
+
+
+@pytest.mark.parametrize("verb", ["kill", "pause", "isolate", "partition"])
+def test_each_command_compares_the_same_settings(kvctl: Command, home: Path, verb: str) -> None:
+    with faulty_store(home, plain_config(3)):
+        table = rows(kvctl, f"{verb} n1")
+        shown = kvctl(verb, "n1", "--dry-run", terminal=True)
+    assert list(table) == [
+        f"{sizes} {mode}" for sizes in ("2 2", "1 1", "1 3", "3 1") for mode in ("sloppy", "strict")
+    ]
+    assert table["2 2 sloppy"] == ["100%", "100%", "no"]
+    assert table["1 1 strict"] == ["100%", "100%", "possible: R+W <= N"]
+    assert table["1 3 sloppy"] == ["100%", "0%", "no"]
+    assert table["3 1 sloppy"] == ["0%", "100%", "no"]
+    assert table["3 1 strict"] == ["0%", "0%", "no"]
+    assert "STALE READS" in shown.text
+    assert ("EACH SIDE" in shown.text) == (verb in ("isolate", "partition"))
+    assert "needs R replicas as well as W" in shown.stderr
+
+
+def test_unusual_settings_get_a_row_of_their_own(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(3, quorum=QuorumConfig(3, 3, 2, "strict"))):
+        lines = kvctl("kill", "n1", "--dry-run", "-o", "jsonl").lines
+        assert kvctl("kill", "n9", "--dry-run").code == 2
+        everyone = kvctl("kill", "--all", "--dry-run", "-o", "json").document["quorums"]
+    assert [row["name"] for row in lines[:3]] == ["current", "majority", "majority"]
+    assert (len(lines), lines[0]["r"], lines[0]["w"]) == (9, 3, 2)
+    assert {(row["get"], row["put"]) for row in everyone} == {(0, 0)}
+
+
+def test_the_faults_in_force_count(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(5)) as store:
+        together, alone = rows(kvctl, "kill n1 n2"), rows(kvctl, "pause n2")
+        store.inject("kill", "n1")
+        assert rows(kvctl, "pause n2") == together != alone
+    assert together["2 2 sloppy"][1:] == ["100%", "possible: fallback nodes"]
+
+
+def test_writes_under_an_earlier_fault_can_be_missed(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(4)) as store:
+        assert rows(kvctl, "kill n1 n2")["1 3 sloppy"][1:] == ["0%", "no"]
+        store.inject("kill", "n1")
+        assert rows(kvctl, "kill n2")["1 3 sloppy"][1:] == ["0%", "possible: fallback nodes"]
+
+
+def test_last_resort_reads_succeed_but_can_be_stale(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(3, allow_stale=True)):
+        table = rows(kvctl, "kill n1 n2")
+    assert table["2 2 sloppy"] == ["100%", "0%", "possible: allow_stale"]
+    assert table["2 2 strict"] == ["0%", "0%", "no"]
+
+
+def test_linearizable_keys_have_no_alternatives(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(3, linearizable=("",))):
+        assert rows(kvctl, "kill n1") == {"2 2 linearizable": ["100%", "100%", "no"]}
+
+
+@pytest.mark.parametrize(
+    ("level", "cells"),
+    [("local", ["100%", "100%", "possible: in another DC"]), ("each", ["100%", "0%", "no"])],
+)
+def test_the_current_row_uses_the_clusters_level(
+    kvctl: Command, home: Path, level: str, cells: list[str]
+) -> None:
+    nodes = (NodeSpec("n1", dc="a"), NodeSpec("n2", dc="b"))
+    config = plain_config(2, replicas={"a": 1, "b": 1}, quorum=QuorumConfig(2, 2, 2), level=level)
+    with faulty_store(home, replace(config, nodes=nodes)):
+        table = rows(kvctl, "kill @b")
+        assert "--level quorum" in kvctl("kill", "@b", "--dry-run").stderr
+    assert table[f"local {level} sloppy"] == cells
+    assert table["2 2 sloppy"] == ["0%", "0%", "no"]
+
+
+@pytest.mark.parametrize(("nodes", "may_give_up"), [(6, False), (7, True)])
+def test_a_note_says_if_a_client_may_not_find_a_side(
+    kvctl: Command, home: Path, nodes: int, may_give_up: bool
+) -> None:
+    with faulty_store(home, plain_config(nodes)):
+        assert ("gives up" in kvctl("partition", "n1,n2", "--dry-run").stderr) == may_give_up
+
+
+def test_the_shares_are_upper_bounds_while_ranges_move(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(4)) as store:
+        hold_change(store.nodes, Phase.PENDING, remove=["n4"])
+        assert "upper bound because token ranges" in kvctl("kill", "n1", "--dry-run").stderr
