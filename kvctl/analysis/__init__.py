@@ -5,6 +5,7 @@
 * `keys`: the records, history and conflicts of individual keys.
 * `merkle`: where the Merkle trees of replicas differ.
 * `diagrams`: space-time and sequence diagrams, and the table of a range's replicas.
+* `ring_comparison`: the balance and data movement of other partitioning schemes.
 * `happened_before`: the causal order of events.
 * `event_format`: groups of related events, and sentences that describe them.
 

@@ -23,7 +23,8 @@ Its arguments and results:
 * `wait_syntax`: validates the conditions of `kvctl wait`.
 * `node_selectors` and `link_selectors`: expand `n1,n2`, `@b` and `n1>n2` to nodes and links.
 * `faults`: the effect of a fault, and the results of injecting and healing one.
-* `fault_text` and `action_text`: the wording of a fault, and of an action on a node.
+* `fault_text`, `action_text` and `plan_text`: the wording of a fault, of an action on a node, and
+  of a planned membership change.
 * `operator_events`: the events of the cluster's own log, such as kills, faults and crashes.
 * `event_parsing`: reads the events of logs and recordings, from any release.
 * `restore_health`: heals all faults and starts all nodes, for `kvctl reset`.

@@ -229,6 +229,34 @@ class RingDocument(Document):
     """The keyspace whose replicas are counted. Present only on Cassandra."""
 
 
+class SchemeDocument(Document):
+    """The balance of one partitioning scheme, and the data that it moves when a node joins."""
+
+    scheme: Literal["modulo", "ring", "kvctl", "ideal"]
+    tokens: int | None
+    """For `ring`, the number of random tokens of a node of average capacity."""
+    fullest: float
+    """The highest ratio of a node's data to its fair share, which follows from its capacity."""
+    emptiest: float
+    """The lowest such ratio."""
+    moved: float
+    """Share of all key copies that the join streams to another node, from 0 to 1."""
+
+
+class RingComparisonDocument(Document, kw_only=True):
+    """The output of `kvctl ring --compare`."""
+
+    nodes: int
+    """Number of nodes before the join."""
+    n: int
+    """Replication factor before the join."""
+    n_after: int
+    """Replication factor after the join, which is higher in a small cluster."""
+    dc: str | None
+    """The data center that the node joins. Null without named data centers."""
+    schemes: tuple[SchemeDocument, ...]
+
+
 class SlotDocument(Document):
     """A primary replica and the node that would handle its requests."""
 
@@ -324,9 +352,11 @@ class PlanDocument(Document, kw_only=True):
     moves: int
     """Number of virtual nodes that move to another node."""
     keys: int
-    """Estimated amount of data to stream."""
+    """Estimated number of key copies to stream. A key counts once for each new replica."""
     bytes: int
     """Estimated amount of data to stream."""
+    moved: float
+    """The streamed copies as a share of all copies after the change."""
     shares: dict[str, ShareChange]
     """Each node's share of the ring before and after the change, keyed by node name."""
     quorum: QuorumConfig
@@ -350,6 +380,7 @@ class PlanDocument(Document, kw_only=True):
             moves=plan.moves,
             keys=plan.keys,
             bytes=plan.bytes,
+            moved=plan.moved,
             shares=plan.shares,
             quorum=QuorumConfig(n, r, w, before.mode),
             partitions_lost=lost,

@@ -45,6 +45,7 @@ load             restore DIR --replace
 put              del k
 load             load RECORDS
 ring             ring
+ring-compare     ring --compare
 where            where k
 where            where k other --without n1
 gossip           gossip
@@ -61,6 +62,7 @@ merkle           merkle n1 n2
 repair           repair
 link             link n1>n2 --delay 1ms
 faults           faults
+foresight        kill n2 --dry-run
 foresight        isolate n2 --dry-run
 foresight        partition n1 n2 --dry-run
 heal             heal

@@ -23,6 +23,7 @@ from kvctl.engine.change_request import (
 )
 from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S
 from kvctl.engine.loss_estimate import DataLossEstimate
+from kvctl.engine.plan_text import describe_moves
 from kvctl.engine.protocols import Membership
 from kvctl.engine.repair_progress import INDICATOR_DELAY_S, change_progress, show_slowest
 from kvctl.errors import AlreadyRunningError, ExitCode, NameTakenError
@@ -31,7 +32,6 @@ from kvctl.terminal.output import Document, OutputFormat, Table
 from kvctl.terminal.progress import delayed_progress
 from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
-from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import PlanAnswer
@@ -384,7 +384,7 @@ def _show_plan(
     rows = [
         (name, f"{share.before:.1%}", f"{share.after:.1%}") for name, share in plan.shares.items()
     ]
-    title = f"{pluralize(plan.moves, 'virtual node')} to move (about {pluralize(plan.keys, 'key')})"
+    title = describe_moves(plan)
     if run.out.format is OutputFormat.PLAIN:
         run.out.note(title)
     partitions, keys = (cost.partitions, cost.keys) if cost else (0, 0)

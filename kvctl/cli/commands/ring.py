@@ -1,11 +1,15 @@
 """`kvctl ring`: show each node's share of the token ring."""
 
+from typing import Annotated
+
 from kvctl.cli.context import Invocation
-from kvctl.cli.options import Explain, Keyspace
+from kvctl.cli.options import Explain, Keyspace, check_mutually_exclusive
 from kvctl.cli.registration import command
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.explain import explain_ring
+from kvctl.cli.render.ring_comparison import show_comparison
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
+from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import natural_order
@@ -13,7 +17,18 @@ from kvctl.text.plural import pluralize
 
 
 @command("ring", needs=Capability.RING)
-def ring(run: Invocation, *, keyspace: Keyspace = None, explain: Explain = False) -> None:
+def ring(
+    run: Invocation,
+    *,
+    keyspace: Keyspace = None,
+    explain: Explain = False,
+    compare: Annotated[
+        bool,
+        "Compare this ring's balance, and the data that moves when a node joins, with modulo "
+        "hashing and with a classic ring of random tokens.",
+        Capability.EXPLAIN,
+    ] = False,
+) -> None:
     """Show each node's share of the token ring.
 
     REPLICAS is the number of token ranges that a node stores, and FIRST is the number of ranges
@@ -23,10 +38,16 @@ def ring(run: Invocation, *, keyspace: Keyspace = None, explain: Explain = False
     Examples:
       kvctl ring
       kvctl ring --explain            explain how ranges are assigned to nodes
+      kvctl ring --compare            see why kvctl does not use hash mod N
       kvctl ring -o json | jq '.owners[].share'
     """
+    check_mutually_exclusive(explain=explain, compare=compare)
     run.engine.inspect_keyspace(keyspace)
     snapshot = current_ring(run)
+    if compare:
+        assert isinstance(snapshot, PartitionedRing)
+        show_comparison(run, snapshot)
+        return
     config, document, n = snapshot.config, snapshot.ownership(), snapshot.replication_factor
     columns: Columns = {
         "NODE": "node",

@@ -126,6 +126,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "repair": (replication.RepairDocument, replication.CassandraRepairDocument),
     "reset": (faults.ResetDocument,),
     "ring": (cluster.RingDocument,),
+    "ring-compare": (cluster.RingComparisonDocument,),
     "run-check": (ScenarioCheck,),
     "scan-count": (data.CountDocument,),
     "scan-keys-only": (data.KeyDocument,),

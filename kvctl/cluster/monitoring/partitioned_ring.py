@@ -12,7 +12,8 @@ from kvctl_node.protocol.client_messages import Description
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.topology.active_ring import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap
-from kvctl_node.topology.initial import initial_topology
+from kvctl_node.topology.initial import configured_members, initial_topology
+from kvctl_node.topology.placement import ReplicaPlacement
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,15 @@ class PartitionedRing:
         if self.change is not None:
             ring.activate(self.change)
         return ring
+
+    @property
+    def topology(self) -> ClusterMap:
+        """The members and their ranges, which is enough to plan a membership change."""
+        if self.change is not None:
+            return self.change
+        ring, quorum = self.partition_map, self.config.quorum
+        members = (node for node in configured_members(self.config) if node.name in ring.members)
+        return ClusterMap(tuple(members), ReplicaPlacement(quorum.r, quorum.w, ring.owners))
 
     def ownership(self) -> RingDocument:
         return ring_document(self.config, self.partition_map)

@@ -22,9 +22,9 @@ from kvctl.dashboard.actions.action import (
 )
 from kvctl.engine import change_request as wanted
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.plan_text import describe_moves
 from kvctl.text.command_hints import Remedy, command_arguments
 from kvctl.text.node_names import format_names
-from kvctl.text.plural import pluralize
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import PlanAnswer
 from kvctl_node.protocol.client_messages import FailureCause
@@ -221,10 +221,7 @@ def _describe_plan(plan: PlanAnswer) -> tuple[str, ...]:
     labels = {text: format_names(names) for text, names in by_share.items()}
     width = max(map(len, labels.values()), default=0)
     shares = [f"{names:<{width}} {text}" for text, names in labels.items()]
-    moves = (
-        f"{pluralize(plan.moves, 'range replica')} will move (about {pluralize(plan.keys, 'key')})."
-    )
-    return (moves, "Ring ownership before and after:", *shares)
+    return (f"{describe_moves(plan)}.", "Ring ownership before and after:", *shares)
 
 
 def _describe_limits(config: "ClusterConfig", change: "MembershipChange") -> list[str]:

@@ -117,6 +117,13 @@ class CassandraEngine(Engine):
         if usage == ("restore",):
             load = ("load", "DIR/records.jsonl.gz")
             return Remedy("run {} to import the records of a backup", load)
+        if usage == ("ring", "--compare"):
+            return Remedy(
+                "Cassandra's ring is itself a ring of tokens; run {} for its shares, and {} for "
+                "the data that a new node would move",
+                ("ring",),
+                ("node", "add", "--plan"),
+            )
         if usage == ("update",):
             return Remedy(
                 "use {}, which is safe only if every write to the key is conditional (see {})",

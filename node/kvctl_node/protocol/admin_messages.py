@@ -565,7 +565,10 @@ class PlanAnswer(msgspec.Struct, frozen=True, kw_only=True):
     moves: int
     """Number of range replicas that move to another node."""
     keys: int
+    """Number of key copies to stream. A key counts once for each of its new replicas."""
     bytes: int
+    moved: float = 0.0
+    """The streamed copies as a share of all copies after the change."""
     shares: dict[str, ShareChange]
     alters: bool = True
     """False if the cluster already matches the request, in which case no change starts."""

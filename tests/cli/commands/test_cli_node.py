@@ -51,13 +51,15 @@ def test_plan_rows_go_to_stdout_and_messages_to_stderr(
     answers: dict[str, ChangesAnswer], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shares = {"n1": ShareChange(0.5, 0.25)}
-    plan = PlanAnswer(version="7-ab", epoch=7, moves=9, keys=300, bytes=1, shares=shares)
+    plan = PlanAnswer(
+        version="7-ab", epoch=7, moves=9, keys=300, bytes=1, moved=0.25, shares=shares
+    )
     members = "kvctl.cluster.membership.manager.Members"
     monkeypatch.setattr(f"{members}.plan", lambda *_: plan)
     monkeypatch.setattr(f"{members}.cancel", lambda *_, **__: None)
     planned = kvctl("node", "add", "--plan")
     assert planned.text == "n1\t50.0%\t25.0%\n"
-    assert "9 virtual nodes to move (about 300 keys)" in planned.stderr
+    assert "9 virtual nodes to move: about 300 key copies, 25.0% of all" in planned.stderr
     assert "--commit 7-ab" in planned.stderr
     assert "--commit 7-ab" in kvctl("node", "add", "--plan", "-o", "table").stderr
     assert not kvctl("node", "add", "--plan", "-o", "json").stderr

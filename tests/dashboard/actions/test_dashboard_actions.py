@@ -164,7 +164,7 @@ def test_membership_change_shows_its_plan_and_removal_needs_a_typed_name() -> No
         dashboard.cluster.config = ClusterConfig(nodes=specs, replicas={"a": 2, "b": 1})
         await dashboard.press("A")
         await dashboard.until(lambda: is_confirming(dashboard))
-        assert "12 range replicas will move (about 340 keys)." in dashboard.text
+        assert "12 virtual nodes to move: about 340 key copies" in dashboard.text
         assert "kvctl node add --dc a --commit 7-ab" in dashboard.text
         await dashboard.play(("enter", ("begin", "7-ab", "a"), "adding a node"))
         dashboard.cluster.config = ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)))

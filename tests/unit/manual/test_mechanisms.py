@@ -14,7 +14,7 @@ NAMES = (
     *("failure detection", "temporary failures", "sloppy quorum", "hinted-handoff"),
     *("permanent failures", "anti-entropy", "Merkle trees", "coordination", "storage"),
     *("commit log", "memtable", "SSTables", "bloom", "Bloom filters", "key expiry"),
-    *("linearizable keys", "counters", "sets", "cassandra", "fault injection"),
+    *("linearizable keys", "counters", "sets", "cassandra", "fault injection", "modulo"),
 )
 
 

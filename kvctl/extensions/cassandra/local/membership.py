@@ -127,16 +127,18 @@ class CassandraMembers:
             replica_sets(after, tokens, ends, replication),
             strict=True,
         )
-        gains = [(size, len(new - old)) for (size, old), (_, new) in pairs]
-        moved = sum(size * count for size, count in gains)
+        ranges = [(size, len(new - old), len(new)) for (size, old), (_, new) in pairs]
+        moved = sum(size * gained for size, gained, _ in ranges)
+        copies = sum(size * replicas for size, _, replicas in ranges)
         keys, size = estimate_size(cluster, replication)
         old_shares, new_shares = shares(before, tokens), shares(after, tokens)
         return PlanAnswer(
             version=wanted.plan_version(str(cluster.state.epoch)),
             epoch=cluster.state.epoch,
-            moves=sum(count for _, count in gains),
+            moves=sum(gained for _, gained, _ in ranges),
             keys=round(keys * moved),
             bytes=round(size * moved),
+            moved=moved / copies if copies else 0.0,
             shares={
                 name: ShareChange(old_shares.get(name, 0.0), new_shares.get(name, 0.0))
                 for name in tokens

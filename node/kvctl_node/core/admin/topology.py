@@ -315,6 +315,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             moves=plan.replicas_to_stream,
             keys=round(share * keys),
             bytes=round(share * size_bytes),
+            moved=plan.replicas_to_stream / (goal.n * len(goal.rows)),
             shares={
                 name: ShareChange(*before_and_after)
                 for name, before_and_after in plan.shares().items()
