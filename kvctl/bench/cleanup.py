@@ -23,6 +23,7 @@ from kvctl.bench.workload import COUNTERS_MARKER, KEY_PREFIX, PADDING, VALUE_BYT
 from kvctl.client import Client, GetResult
 from kvctl.client.batch_protocols import BatchClient, KeyRecord
 from kvctl.client.operations import WriteOptions
+from kvctl.client.scans import ScanGaps
 from kvctl.errors import ClusterUnreachableError
 from kvctl.processes.polling import poll
 from kvctl.transfer.writes.bulk_delete import context_for_delete
@@ -63,19 +64,27 @@ def remove_keys(
     run: int | None = None,
     *,
     check_values: bool = False,
+    written: int | None = None,
     on_running: Callable[[list[str]], None] = lambda runs: None,
 ) -> int:
     """Delete the keys of one run, or of all runs if `run` is None, and return their number.
 
     Set `check_values` if the user has supplied `run`, which may then match the user's own keys.
     `on_running` receives the IDs of the runs that keep their keys because they are in progress.
-    Raise the error of the first delete that failed.
+    `written` is the number of keys that `run` wrote, if it is known.
+
+    Raise the error of the first delete that failed. A run's own cleanup also searches the ranges
+    that have no read quorum, and then raises `UnavailableError` unless it found all `written` keys.
     """
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
     if isinstance(client, Client):
         _wait_for_hints(client)
+    gaps = ScanGaps()
+    records: Iterable[KeyRecord]
     if run is None or check_values:
-        records: Iterable[KeyRecord] = _benchmark_records(client.scan(prefix))
+        records = _benchmark_records(client.scan(prefix))
+    elif isinstance(client, Client):
+        records = client.scan(prefix, keys_only=True, gaps=gaps)
     else:
         records = client.scan(prefix, keys_only=True)
     if run is None:
@@ -83,6 +92,8 @@ def remove_keys(
     options = {record.key: _delete_options(client, record) for record in records}
     _delete(client, [key for key in options if key != _marker_of(key)], options)
     _delete(client, [key for key in options if key == _marker_of(key)], options)
+    if gaps and len(options) != written:
+        raise UnavailableError(str(gaps))
     return len(options)
 
 

@@ -65,8 +65,6 @@ class BenchReport(BenchDocument, kw_only=True):
     unchecked_reason: str = ""
     removed: int = 0
     """The number of keys deleted after the run."""
-    failure: StoreError | None = None
-    """An error that occurred after the measurement and prevented the keys from being deleted."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the object that `kvctl bench -o json` prints."""
@@ -128,12 +126,22 @@ def run_bench(
                 report.echo_per_s = round(echo.echo_per_s, 1)
                 report.echo_ms = round(echo.echo_ms, 4)
             if not keep:
-                report.removed = remove_keys(client, options.run)
+                report.removed = remove_keys(
+                    client, options.run, written=count_keys(options, clients)
+                )
         except StoreError as error:
-            report.failure = error
+            report.cleanup_error = error.message
         except KeyboardInterrupt:
             report.interrupted = True
         return report
+
+
+def count_keys(options: WorkloadOptions, clients: int) -> int | None:
+    """Return the number of keys that a run has written, or None if its puts create new ones."""
+    if options.put_kind == "blind" and options.workload != "get":
+        return None
+    markers = 1 if options.workload == "incr" else 0
+    return clients * (options.keys + markers)
 
 
 def _resolve_options(

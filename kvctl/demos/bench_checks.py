@@ -11,14 +11,12 @@ from kvctl.demos.assertions import Check, evaluate_check
 from kvctl.demos.bench_sample import Sample
 from kvctl.demos.step import Step
 from kvctl.demos.variables import Variables
-from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Verdict
 from kvctl.text.plural import pluralize
 
 _OLDEST_WAITING = "oldest_waiting_ms"
 _STALL_FIELDS = ("ops", "ops_per_s", "waiting", _OLDEST_WAITING)
 _UPPER_LIMITS = ("at_most", "less_than")
-_FAILED_REQUEST_CODES = (ExitCode.UNAVAILABLE, ExitCode.INDETERMINATE, ExitCode.UNREACHABLE)
 
 
 class Evaluation(NamedTuple):
@@ -114,14 +112,6 @@ def expects_stall(checks: Sequence[Check], sample: Sample, variables: Variables)
 
     actual, unstalled = to_builtins(sample.interval), sample.without_stall()
     return any(holds(check, actual) and not holds(check, unstalled) for check in checks)
-
-
-def is_outage_until_the_end(code: int, summary: Any) -> bool:
-    """Return True if requests failed, and `bench` then exited with the error of its cleanup.
-
-    A benchmark whose preload fails has the same exit codes, but prints no summary.
-    """
-    return code in _FAILED_REQUEST_CODES and _count(summary, "errors") > 0
 
 
 def data_warnings(metrics: Any) -> list[str]:

@@ -13,7 +13,6 @@ from kvctl.demos.bench_checks import (
     evaluate_bench_check,
     evaluate_sample_check,
     expects_stall,
-    is_outage_until_the_end,
     is_vacuous,
 )
 from kvctl.demos.bench_sample import Sample
@@ -23,7 +22,6 @@ from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, fir
 from kvctl.demos.step import Step
 from kvctl.demos.step_commands import injects_fault
 from kvctl.demos.variables import Variables
-from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Verdict
 
 _STREAMS = ("stdout", "stderr", "[*]")
@@ -83,11 +81,6 @@ def check_step(
     if step.extract:
         observation = observation._replace(document=_extract(step, arguments, outcome))
     exit_check = check_exit_code(number, step, arguments, outcome)
-    is_bench = arguments[0] == "bench" and not outcome.problem
-    expects_errors = is_bench and step.exit == ExitCode.NO
-    if expects_errors and is_outage_until_the_end(outcome.code, observation.document):
-        claim = f"requests fail, and `bench` cannot delete its keys (exit code {outcome.code})"
-        exit_check = CheckResult(number, claim, Verdict.HOLDS, outcome.code)
     if exit_check.verdict is not Verdict.HOLDS:
         advice = path_advice(directory, arguments, outcome.stderr)
         exit_check = replace(exit_check, problem=exit_check.problem + advice)

@@ -303,10 +303,10 @@ class BenchWorkload(Workload):
         return ["bench", "--cleanup", "--run-id", f"{run_id:x}", *self.arguments[1:]]
 
     def _has_deleted_keys(self) -> bool:
-        """Return True if the exit code rules out a failed delete, which a lost key would hide."""
+        """Return True if the benchmark has reached its cleanup, and reported no error in it."""
         has_finished = self.join().code in (ExitCode.DONE, ExitCode.NO, ExitCode.UNDECIDED)
         summary = self.summary()
-        return has_finished and summary is not None and not summary.get("lost")
+        return has_finished and summary is not None and not summary.get("cleanup_error")
 
     def _is_ready(self) -> bool:
         # A short run can end between two polls.

@@ -68,6 +68,9 @@ class BenchDocument(Document, kw_only=True):
     unchecked: int | None = None
     """Number of keys whose last acknowledged write was neither found nor shown to be lost. Null
     without `--verify`."""
+    older_keys_unreadable: float | None = None
+    """Predicted share of the keys written before a fault that could not be read when the run began,
+    from 0 to 1. The run's own keys are newer, so its errors omit them. Null if there were none."""
     seconds: float
     """Duration of the measurement in seconds. With `--rate`, it lasts until the last successful
     response."""
@@ -95,6 +98,9 @@ class BenchDocument(Document, kw_only=True):
     """Round trips per second of the TCP echo baseline. Null without `--yardstick`."""
     echo_ms: float | None
     """Median round-trip time of the TCP echo baseline. Null without `--yardstick`."""
+    cleanup_error: str | None = None
+    """Why the run may have left keys in the store, although it was neither interrupted nor told to
+    keep them. Otherwise null."""
     intervals: list[BenchInterval] | None = None
     """The figures of each interval. Null without `--interval`, and with `-o jsonl`, which prints
     them before this summary."""

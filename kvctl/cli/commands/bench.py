@@ -8,6 +8,7 @@ from msgspec.structs import asdict, replace
 
 from kvctl.bench.cleanup import parse_run_id, remove_keys
 from kvctl.bench.interval_table import HEADER, format_interval, interval_remarks
+from kvctl.bench.older_keys import OlderKeys, predict_older_keys
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
@@ -20,6 +21,7 @@ from kvctl.cli.target_client import connect
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
+from kvctl.health.availability import format_share
 from kvctl.schemas.reports import BenchInterval
 from kvctl.terminal.output import Output, OutputFormat, Table
 from kvctl.text.command_hints import JoinedHints, Remedy
@@ -121,6 +123,9 @@ def bench(
     staler than the quorums permit). After any error, the exit code is 1. Ctrl-C stops the run
     early, and prints the results so far.
 
+    A run that starts during a fault uses only keys that it wrote during that fault, so the summary
+    also predicts the share of older keys that cannot be read.
+
     See `kvctl help benchmarks` for the quorums, the schedule, --verify and the cleanup.
 
     Examples:
@@ -147,9 +152,10 @@ def bench(
         order = _for_local_store(run, local_store, order)
     elif cluster and (r, w) != (None, None):
         order = _with_request_quorums(run, order, at)
+    older_keys = None if target or local_store else predict_older_keys(run.engine, order)
     if cluster and isinstance(run.engine, SimulatedStore):
         report = run.engine.bench(order, clients=clients, baseline=yardstick, keep=keep)
-        return _print_report(run, report, what.rate)
+        return _print_report(run, report, what.rate, older_keys)
     _announce_preload(run, options, clients)
     printer = _IntervalPrinter(run.out)
     with interrupt_on_termination():
@@ -164,7 +170,7 @@ def bench(
             )
         if publisher is not None and publisher.problem:
             run.out.warn(f"the dashboard lacks some of this run's figures: {publisher.problem}")
-        return _print_report(run, report, what.rate)
+        return _print_report(run, report, what.rate, older_keys)
 
 
 def _publishing(run: Invocation, target: str) -> AbstractContextManager[LoadPublisher | None]:
@@ -174,8 +180,13 @@ def _publishing(run: Invocation, target: str) -> AbstractContextManager[LoadPubl
     return LoadPublisher(run.builtin().directory.client_load_path, "bench")
 
 
-def _print_report(run: Invocation, report: BenchReport, rate: int) -> ExitCode:
+def _print_report(
+    run: Invocation, report: BenchReport, rate: int, older_keys: OlderKeys | None
+) -> ExitCode:
+    report.older_keys_unreadable = older_keys.unreadable if older_keys else None
     _print_summary(run, report)
+    if older_keys:
+        _warn_about_older_keys(run, older_keys)
     _warn_about_data(run, report)
     _warn_about_rate(run, report, rate)
     return _conclude(run, report)
@@ -184,12 +195,15 @@ def _print_report(run: Invocation, report: BenchReport, rate: int) -> ExitCode:
 def _print_summary(run: Invocation, report: BenchReport) -> None:
     document = report.to_json()
     totals = document | {"intervals": None}
-    rows = [
-        (name, _format_metric(run, value)) for name, value in totals.items() if value is not None
-    ]
+    metrics = totals | {"cleanup_error": None}  # A warning has the message.
+    cells = {
+        name: _format_metric(run, value) for name, value in metrics.items() if value is not None
+    }
+    if report.older_keys_unreadable and run.out.format is OutputFormat.TABLE:
+        cells["older_keys_unreadable"] = format_share(report.older_keys_unreadable)
     if report.intervals and run.out.format is OutputFormat.TABLE:
         run.out.line("")
-    run.out.result(document, Table(("METRIC", ">VALUE"), rows), items=[totals])
+    run.out.result(document, Table(("METRIC", ">VALUE"), list(cells.items())), items=[totals])
 
 
 def _clean_up(run: Invocation, target: str, at: DcOptions, run_id: int | None) -> None:
@@ -241,6 +255,15 @@ def _announce_preload(run: Invocation, options: WorkloadOptions, clients: int) -
         )
 
 
+def _warn_about_older_keys(run: Invocation, older_keys: OlderKeys) -> None:
+    bound = "" if older_keys.is_exact else "at least "
+    run.out.warn(
+        "the benchmark used only keys that it wrote after the fault; gets fail for "
+        f"{bound}{format_share(older_keys.unreadable)} of older keys",
+        hint="to measure those failures, start the benchmark first, and then inject the fault",
+    )
+
+
 def _warn_about_data(run: Invocation, report: BenchReport) -> None:
     for sample in report.error_samples:
         run.out.warn(sample)
@@ -274,18 +297,19 @@ def _warn_about_rate(run: Invocation, report: BenchReport, rate: int) -> None:
 
 
 def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
-    """Return the exit code, or raise the error or interrupt that ended the run early."""
+    """Return the exit code, which depends only on the measurement, or raise its interrupt."""
     cleanup = run.suggest("bench", options=["--cleanup", "--run-id", f"{report.run_id:x}"])
-    keys_left = Remedy("the benchmark keys are still in the store; run {} to delete them", cleanup)
     if report.interrupted:
+        keys_left = Remedy(
+            "the benchmark keys are still in the store; run {} to delete them", cleanup
+        )
         run.out.note(JoinedHints("interrupted", keys_left))
         raise KeyboardInterrupt
-    if report.failure is not None:
-        run.out.note(keys_left)
-        if not report.lost:
-            raise report.failure
-        # Raising the failure would replace the exit code that reports the lost keys.
-        run.out.warn(report.failure.message)
+    if report.cleanup_error is not None:
+        run.out.warn(
+            f"benchmark keys may still be in the store: {report.cleanup_error}",
+            hint=Remedy("when the store has recovered, run {} to delete them", cleanup),
+        )
     if report.removed:
         run.out.note_if_table(_cleanup_message(report.removed))
     if report.errors or report.lost or report.unreadable:

@@ -73,11 +73,16 @@ class SimulatedClient:
         """
         return SimulatedBatch(self, in_flight, on_done, raise_errors=raise_errors)
 
-    def keys(self, prefix: str) -> Iterator[bytes]:
-        """Yield every key with the given prefix. Raise `StoreError` if a node rejects the scan."""
+    def keys(self, prefix: str, *, partial: bool = False) -> Iterator[bytes]:
+        """Yield every key with the given prefix. Raise `StoreError` if a node rejects the scan.
+
+        With `partial`, a range that has no read quorum yields the keys on its reachable nodes.
+        """
         cursor = (0, b"")
         while cursor[0] >= 0:
-            page = self.cluster.scan_keys(self.next_coordinator(), cursor, prefix=prefix)
+            page = self.cluster.scan_keys(
+                self.next_coordinator(), cursor, prefix=prefix, partial=partial
+            )
             yield from (key for key, _ in page.entries)
             cursor = page.next_partition, page.next_key
 

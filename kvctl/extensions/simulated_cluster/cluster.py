@@ -252,16 +252,21 @@ class SimulatedCluster(SimulatedHosts):
         self.send(via, ClientScan(*args, **fields))  # type: ignore[arg-type]
         return self.await_reply(request_id)
 
-    def scan_keys(self, via: str, cursor: ScanCursor, *, prefix: str = "") -> ScanDone:
+    def scan_keys(
+        self, via: str, cursor: ScanCursor, *, prefix: str = "", partial: bool = False
+    ) -> ScanDone:
         """Return one page of keys, starting at `cursor`. Raise `StoreError` if the scan fails.
 
-        In a network partition, the page continues on the nodes that `via` cannot reach.
+        In a network partition, the page continues on the nodes that `via` cannot reach. With
+        `partial`, a page that still lacks a read quorum lists the keys on the side of `via`.
         """
         first = reply = self.scan(via, cursor, prefix=prefix, keys_only=True, relay=b"")
         while isinstance(reply, Failed) and (
             others := [name for name in reply.silent if not self.hosts[name].paused]
         ):
             reply = self.scan(others[0], cursor, prefix=prefix, keys_only=True, relay=reply.relay)
+        if partial and isinstance(reply, Failed):
+            reply = self.scan(via, cursor, prefix=prefix, keys_only=True, partial=True)
         return expect_reply(reply if isinstance(reply, ScanDone) else first, ScanDone)
 
     def describe(self, via: str) -> ClusterMap:

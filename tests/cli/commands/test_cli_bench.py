@@ -42,6 +42,7 @@ def report_with(monkeypatch: pytest.MonkeyPatch, **fields: object) -> BenchRepor
     """Make the command print a report with these fields, without running a benchmark."""
     report = replace(aggregate(WorkloadOptions(), [Measurement()]), **fields)
     monkeypatch.setattr(bench, "connect", MagicMock())
+    monkeypatch.setattr(bench, "predict_older_keys", Mock(return_value=None))
     monkeypatch.setattr(bench, "run_bench", Mock(return_value=report))
     return report
 
@@ -77,7 +78,8 @@ def test_a_preload_that_exceeds_the_rate_is_announced(
     ("fields", "code", "warning"),
     [
         ({"lost": 2}, 1, "2 keys lost"),
-        ({"lost": 2, "failure": UnavailableError("too few")}, 1, "too few"),
+        ({"lost": 2, "cleanup_error": "too few"}, 1, "too few"),
+        ({"cleanup_error": "too few"}, 0, "may still be in the store: too few"),
         ({"unchecked": 3, "unchecked_reason": "n3 is down"}, 7, "could not check 3 keys: n3 is"),
         ({"unchecked": 3, "errors": 1}, 1, "could not check 3 keys"),
         ({"unchecked": 3, "unreadable": 1}, 1, "could not check 3 keys"),

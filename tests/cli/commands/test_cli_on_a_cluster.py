@@ -165,7 +165,7 @@ def test_benchmark_reports_results_when_cleanup_fails(
     with monkeypatch.context() as patch:
         patch.setattr(runner, "remove_keys", Mock(side_effect=UnavailableError("too few.")))
         measured = kvctl("bench", "--keys", "2", "--time", "50ms", "-o", "json")
-    assert (measured.code, json.loads(measured.stdout)["errors"]) == (3, 0)
+    assert (measured.code, json.loads(measured.stdout)["cleanup_error"]) == (0, "too few.")
 
     # The suggested command must spare the keys of another run.
     assert kvctl("bench", "--keys", "4", "--time", "50ms", "--keep").code == 0

@@ -9,7 +9,7 @@ import pytest
 from kvctl.bench import cleanup
 from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.run_lock import is_running, marked_as_running
-from kvctl.bench.runner import run_bench
+from kvctl.bench.runner import count_keys, run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
@@ -131,3 +131,20 @@ def test_a_run_survives_a_relative_home_in_a_deleted_directory(
         deleted.rmdir()
         with marked_as_running(RUNNING):
             assert not is_running(RUNNING)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("workload", "keys"), [("get", 40), ("incr", 41)])
+def test_a_run_deletes_the_keys_that_it_wrote_to_fallback_nodes(workload: str, keys: int) -> None:
+    cluster = SimulatedCluster(5, mode="sloppy", partitions=8)
+    cluster.kill("n1")
+    cluster.kill("n2")
+    cluster.run_for(6)
+    options = WorkloadOptions(workload=workload, keys=40, in_flight=1, run=FINISHED)
+    with Driver(cluster, 0) as driver:
+        client = driver.client("bench")
+        WorkloadClient(client, options, 1, clock=driver.monotonic).preload()
+        assert remove_keys(client, FINISHED, written=count_keys(options, clients=1)) == keys
+        assert not list(client.scan(r=1))
+        with pytest.raises(UnavailableError, match="no read quorum"):
+            remove_keys(client, FINISHED, written=keys)  # These could be on n1 and n2 alone.

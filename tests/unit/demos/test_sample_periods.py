@@ -276,7 +276,8 @@ def test_stop_checks_and_shows_the_summary(tmp_path: Path, monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize(
-    ("summary", "is_needed"), [({"lost": 0}, False), ({"lost": 1}, True), (None, True)]
+    ("summary", "is_needed"),
+    [({"cleanup_error": None}, False), ({"cleanup_error": "too few"}, True), (None, True)],
 )
 def test_keys_are_cleaned_up_unless_the_benchmark_is_known_to_have_deleted_them(
     monkeypatch: pytest.MonkeyPatch, summary: Any, is_needed: bool

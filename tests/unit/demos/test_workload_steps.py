@@ -116,43 +116,6 @@ def test_the_exit_code_for_unchecked_keys_is_inconclusive() -> None:
     assert verdicts(STOP | {"exit": 0}, 7) == {"undecided"}
 
 
-@pytest.mark.parametrize(
-    ("expected", "code", "errors", "failures"),
-    [
-        (1, 3, 5, set()),
-        (1, 4, 1, set()),
-        (1, 2, 5, {"undecided"}),
-        (3, 3, 5, set()),
-        (1, 3, 0, {"no"}),
-        (0, 3, 5, {"no"}),
-    ],
-)
-def test_exit_1_accepts_an_outage_that_also_fails_the_cleanup(
-    expected: int, code: int, errors: int, failures: set[str]
-) -> None:
-    assert verdicts(STOP | {"exit": expected}, code, errors=errors) == failures
-
-
-@pytest.mark.parametrize(
-    ("command", "summary", "problem", "verdict"),
-    [
-        ("bench", {"ops": 9, "errors": 5}, "", "holds"),
-        ("bench", {"ops": 9, "errors": 5}, "it timed out", "undecided"),
-        ("bench", None, "", "no"),
-        ("bench", {"error": {"kind": "unavailable"}}, "", "no"),
-        ("exec", {"errors": 5}, "", "no"),
-    ],
-)
-def test_only_the_summary_of_a_finished_bench_shows_an_outage(
-    command: str, summary: Any, problem: str, verdict: str
-) -> None:
-    result = CommandResult(3, b"", "", is_from_program=command == "exec", problem=problem)
-    observation = Observation([command], result, summary)
-    first = check_step(4, Step(stop="load", exit=1), observation, Variables(), "").results[0]
-    assert (first.step, first.verdict.value, bool(first.claim)) == (4, verdict, True)
-    assert first.found == (3 if verdict == "holds" else None)
-
-
 def test_the_checks_of_bench_follow_its_requirements_and_do_not_apply_to_a_program() -> None:
     fields = STOP | {"require": equals(errors=0), "check": equals(lost=0)}
     document = {"ops": 9, "errors": 0, "lost": 0, "unchecked": 5}

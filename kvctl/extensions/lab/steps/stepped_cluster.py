@@ -237,7 +237,7 @@ class SteppedCluster(TracedCluster):
             measurement = load.run()
             self.last_bench = options, [measurement]
             with client.batch(raise_errors=False) as batch:
-                for key in list(client.keys(f"{KEY_PREFIX}{options.run:x}/")):
+                for key in list(client.keys(f"{KEY_PREFIX}{options.run:x}/", partial=True)):
                     batch.delete(key)
         requests, errors = (
             pluralize(measurement.ops, "request"),

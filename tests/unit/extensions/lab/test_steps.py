@@ -327,6 +327,13 @@ def test_invalid_line_is_reported_with_a_hint(text: str, message: str, hint: str
     assert hint in caught.value.hint
 
 
+@pytest.mark.slow
+def test_a_benchmark_ends_normally_although_some_ranges_have_no_read_quorum() -> None:
+    text = "cluster nodes=5 mode=sloppy\ncrash n1\ncrash n2\nbench --workload get"
+    _, [measured] = parse_script(text, "f").run_to_end().cluster.last_bench
+    assert measured.ops and not measured.errors
+
+
 def test_invalid_step_changes_nothing() -> None:
     run = parse_script(CRASH).run_to_end()
     before = run_document(run)
