@@ -15,7 +15,8 @@ Suggested reading order:
 * `stall_watchdog`: marks the screen as out of date when drawing stops.
 * `terminal_app`: adapts the application to its terminal. `termination` turns signals and a closed
   terminal into a normal quit. `terminal_encoding` handles terminals that do not use UTF-8, and
-  `terminal_size` follows the size of the window. `pasting` keeps pasted text intact.
+  `terminal_size` follows the size of the window. `pasting` keeps pasted text intact, and
+  `browser_input` parses the input of a browser's terminal.
 * `exit_report`: what every way of ending guarantees, and the notices about work in progress.
 * `guarded_app`: keeps the application running after a bug in a widget. `defects` describes the bug
   and saves its traceback.

@@ -290,7 +290,8 @@ class KvctlApp(TerminalApp):
             self.run_essential_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
             self.set_interval(POLL_INTERVAL_S, self.slow_motion.poll)
             if self.exit_report is not None:
-                self.set_interval(POLL_INTERVAL_S, partial(self.exit_report.show_saved, self))
+                show_saved = partial(self.exit_report.show_saved, self, self.key_browser.adopt)
+                self.set_interval(POLL_INTERVAL_S, show_saved)
         if self.starts_in_slow_motion:
             self.run_worker(self.slow_motion.start(), name="slow motion")
         self.page.focus_main_widget()
@@ -303,7 +304,8 @@ class KvctlApp(TerminalApp):
     def finish_work(self) -> None:
         """Finish the actions, then delete the traffic's keys, which may need restarted nodes."""
         report, advice = self.exit_report, self.status.shell.advice
-        left = [*self.actions.finish(report.announce if report else lambda _: None)]
+        announce = report.announce if report else lambda _: None
+        left = [*self.actions.finish(announce), *self.key_browser.edits.finish(announce)]
         left += (*self._pasted_commands.finish(), *self.traffic.finish())
         if report is not None:
             report.deliver([replace(item, hint=advice(item.hint)) for item in left])

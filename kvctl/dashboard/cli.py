@@ -23,7 +23,7 @@ from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.asciicast import write_cast
-from kvctl.dashboard.exit_report import ExitReport
+from kvctl.dashboard.exit_report import TAB_VARIABLE, ExitReport
 from kvctl.dashboard.feeds.live import LiveFeed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.feeds.replay import ReplayFeed, read_recording
@@ -226,7 +226,7 @@ def _exit_report(run: Invocation, cluster: str) -> ExitReport:
     """Return the report for a cluster's name or URL. `cluster` is "" for a replay."""
     is_local = cluster and "://" not in cluster
     folder = cluster_directory(cluster).dashboard_warnings if is_local else None
-    return ExitReport(run.out, folder)
+    return ExitReport(run.out, folder, os.environ.get(TAB_VARIABLE, ""))
 
 
 def _export_cast(run: Invocation, command: str, replay: Path, out: Path) -> None:

@@ -9,6 +9,7 @@
 * `install_hints`: builds the commands that install optional packages.
 * `shell_script`: splits a command line, or a stream of them, into arguments.
 * `typed_commands`: reads the commands at a prompt, and refuses those that would lose text.
+* `literal_insertion`: quotes text that is pasted into such a command.
 * `ansi_c`: decodes the shell's `$'...'` quoting.
 * `dashes`: recognizes an option whose hyphens were replaced with a dash.
 * `node_names`: parses, sorts, joins and abbreviates lists of node names.

@@ -130,6 +130,8 @@ class ScriptReader:
         self.line_number = 0
         """The line on which the latest command starts."""
         self.lines_read = 0
+        self.unclosed_quote = ""
+        """The quote that was open at the end of the stream, if any."""
         self._stream = stream
         self._encoding = encoding or sys.getfilesystemencoding()
         starts = "|".join(["#", *(rf"{name}[ \t]" for name in command_names)])
@@ -224,6 +226,7 @@ class ScriptReader:
                 return bytes(text)
             self.lines_read -= self._line.endswith(b"\r")  # A quoted CR is not a line end.
             if not self._next_line():
+                self.unclosed_quote = quote.decode()
                 raise InvalidRequestError(
                     "unclosed quote", hint=f"close the quote, or {_ESCAPE_HINT}"
                 )

@@ -5,6 +5,7 @@ means that text, so the command is refused instead of losing a word or a backsla
 """
 
 import io
+from contextlib import suppress
 
 from kvctl.text.escaping import shell_join
 from kvctl.text.shell_script import ScriptCommand, ScriptReader
@@ -43,13 +44,12 @@ def split_pasted_script(text: str) -> list[str]:
     return sources
 
 
-def ends_in_quotes(text: str) -> bool:
-    """Return True if whatever follows this start of a command is quoted or escaped."""
-    try:
-        list(_reader(text))
-    except InvalidRequestError:
-        return True
-    return False
+def open_quote(text: str) -> str:
+    """Return the quote that this start of a command leaves open, such as `$'`, or else ""."""
+    reader = _reader(text)
+    with suppress(InvalidRequestError):  # The command is incomplete.
+        list(reader)
+    return reader.unclosed_quote
 
 
 def strip_blanks(text: str) -> str:

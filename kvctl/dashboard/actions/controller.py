@@ -34,6 +34,7 @@ from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog, ReportDialog
 from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.model.outage_level import OUTAGE_ERRORS, Outage, outage_level
 from kvctl.dashboard.model.partition_detection import explain_timeout
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.screens import Dialog, is_typing
@@ -41,10 +42,8 @@ from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.problems import join_clauses
-from kvctl.errors import ClusterUnreachableError
-from kvctl.health.checks import find_symptoms
 from kvctl.text.escaping import shell_join
-from kvctl_node.errors import StoreError, UnavailableError
+from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
@@ -305,12 +304,11 @@ class EngineActionRunner:
         It is not just removed, because the user may not have seen it yet.
         """
         self._status.show_error(error)
-        if isinstance(error, UnavailableError | ClusterUnreachableError):
+        if isinstance(error, OUTAGE_ERRORS):
             self._status.withdraw_when_over(self._is_cluster_impaired, RECOVERED)
 
     def _is_cluster_impaired(self) -> bool:
-        view = self._monitor.view
-        return bool(view.faults or find_symptoms(view.assessment))
+        return outage_level(self._monitor.view) is not Outage.NONE
 
     def _report(self, action: Action, result: ActionResult, *, is_undo: bool) -> None:
         """Show an action's result, and start its follow-up or its task."""

@@ -18,7 +18,6 @@ from kvctl.text.escaping import escape_character
 from kvctl.text.width import stabilize_width, truncate_middle
 
 KEY_WIDTH_MAX = 48
-KEY_HINTS = key_hints(("ctrl+s", "save"), ("escape", "cancel"))
 
 
 class EditDialog(Dialog[str | None]):
@@ -32,7 +31,7 @@ class EditDialog(Dialog[str | None]):
         Binding("escape", "dismiss(None)", "cancel", priority=True),
         Binding("ctrl+s", "write", "write", priority=True),
     ]
-    HINTS = KEY_HINTS
+    HINTS = key_hints(("ctrl+s", "save"), ("escape", "cancel"))
 
     def __init__(self, key: str, text: str) -> None:
         super().__init__()

@@ -56,6 +56,17 @@ def format_time_left(expires_ms: int, now_ms: int) -> str:
     return f"{days}d{rest // 3600}h" if days else format_duration(seconds)
 
 
+def describe_new_expiry(seen: GetResult, ttl_s: float | None, now_ms: int) -> str:
+    """Return the end of a save's confirmation, which says what the save does to the expiry."""
+    if ttl_s is not None and ttl_s != math.inf:
+        return f" with a TTL of {format_duration(ttl_s)}"
+    if seen.expires_ms is None:
+        return ""
+    if ttl_s is None:
+        return f" and kept its TTL ({format_time_left(seen.expires_ms, now_ms)})"
+    return ", which no longer expires"
+
+
 def _field(label: str, content: Text) -> Text:
     return Text.assemble((f"{label:<{_LABEL_WIDTH}}", "bold"), content)
 

@@ -15,15 +15,18 @@ from textual.binding import Binding, BindingType
 from textual.containers import Horizontal, Vertical, VerticalScroll
 from textual.widgets import Input
 
-from kvctl.client import GetResult, Version
+from kvctl.client import GetResult, PutResult, Version
 from kvctl.dashboard.actions.action import abbreviate
+from kvctl.dashboard.actions.controller import RECOVERED
 from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.export import send_to_clipboard
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.key_browser import typed_edits
-from kvctl.dashboard.key_browser.details import describe_key, format_time_left
+from kvctl.dashboard.key_browser.details import describe_key, describe_new_expiry, format_time_left
 from kvctl.dashboard.key_browser.editor import KeyEditor
+from kvctl.dashboard.key_browser.edits import UNCHANGED, Edit, Edits, Write
 from kvctl.dashboard.key_browser.requests import (
     KeyDetails,
     KeyEntry,
@@ -33,6 +36,7 @@ from kvctl.dashboard.key_browser.requests import (
     content_of,
     parse_ttl_field,
 )
+from kvctl.dashboard.model.outage_level import OUTAGE_ERRORS, Outage, outage_level
 from kvctl.dashboard.model.partition_detection import explain_timeout
 from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.shell_commands import ShellCommands
@@ -94,6 +98,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         Binding("left,less_than_sign", "turn(-1)", "previous page", priority=True),
         Binding("right,greater_than_sign", "turn(1)", "next page", priority=True),
         Binding("e", "edit", "edit"),
+        Binding("u", "resume", "unsaved edit"),
         Binding("D", "delete", "delete"),
         Binding("I", "inspect", "inspect"),
         Binding("r", "reload", "reload"),
@@ -103,6 +108,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         self,
         store: KeyStore,
         monitor: FeedMonitor,
+        edits: Edits,
         *,
         read_only: bool,
         shell: ShellCommands,
@@ -111,6 +117,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         super().__init__()
         self._store = store
         self._monitor = monitor
+        self._edits = edits
         self._read_only = read_only
         self._shell = shell
         self._thread = ThreadPoolExecutor(1, "key-browser")
@@ -124,14 +131,15 @@ class KeyBrowser(Dialog[BrowserPosition]):
         self._page: KeyPage | None = None
         self._details: KeyDetails | None = None
         """The open key, or None while the list is shown."""
-        self._drafts: dict[str, tuple[str, str]] = {}
-        """The edited values and TTLs that could not be written, by key."""
+        self._has_outage_error = False
+        """Whether the status line shows an error that a recovery would make obsolete."""
+        self._outage = Outage.NONE
         self._table = FixedTable(id="key-list")
         self._text = WrappedText(id="key-text")
         self._details_pane = VerticalScroll(self._text, id="key-details")
         self._title_line, self._hints = TextPane(id="key-title"), WrappedText(id="key-hints")
         self._status = AdviceText(id="key-status")
-        self._label = WrappedText()
+        self._unsaved_line, self._label = WrappedText(), WrappedText()
         self._field = TextField(compact=True)
         self._prompt = Horizontal(self._label, self._field, id="key-prompt")
         self._details_pane.display = self._prompt.display = False
@@ -143,6 +151,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
             yield self._table
             yield self._details_pane
             yield self._status
+            yield self._unsaved_line
             yield self._prompt
             yield self._hints
 
@@ -170,7 +179,6 @@ class KeyBrowser(Dialog[BrowserPosition]):
     def _redraw(self) -> None:
         is_list = self._details is None
         self._table.display, self._details_pane.display = is_list, not is_list
-        self._title_line.show(self._title())
         self.update_content()
         keys = [("I", "inspect")]
         if is_list:
@@ -184,6 +192,11 @@ class KeyBrowser(Dialog[BrowserPosition]):
 
     def update_content(self) -> None:
         """Show the list or the open key, with the current TTLs and the state of the replicas."""
+        self._watch_for_recovery()
+        self._title_line.show(self._title())
+        unsaved = self._edits.resumable_keys
+        self._unsaved_line.display = bool(unsaved)
+        self._unsaved_line.show(_describe_unsaved(unsaved))
         now_ms = self._monitor.now_ms
         entries = self._page.entries if self._page else ()
         has_types = any(entry.kind for entry in entries)
@@ -211,6 +224,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         return title
 
     def _report(self, message: str = "", style: str = "", hint: Hint = "") -> None:
+        self._has_outage_error = False
         hint = self._shell.advice(hint)
         self._status.show(Text.assemble((message, style), (f"  {hint}" if hint else "", DIM)))
 
@@ -229,6 +243,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
                     error = as_store_error(exception)
                     explain_timeout(error, view_at_start, self._monitor.view)
                     self._report(error.message, BAD, error._advice)
+                    self._has_outage_error = isinstance(error, OUTAGE_ERRORS)
                 self._redraw()
 
         self.run_worker(run())
@@ -257,6 +272,28 @@ class KeyBrowser(Dialog[BrowserPosition]):
         self._details = self._page = self._listing = None
         self._listing = await self._call(self._store.list_keys, self._prefix)
         await self._turn(0)
+
+    def _watch_for_recovery(self) -> None:
+        """Replace whatever reports an outage, once the cluster has its quorums again."""
+        before, self._outage = self._outage, outage_level(self._monitor.view)
+        if self._outage < before and (self._has_outage_error or self._is_incomplete):
+            self._start(partial(self._recover, has_failed=self._has_outage_error))
+
+    @property
+    def _is_incomplete(self) -> bool:
+        """Whether the list or the open key could not be read in full."""
+        if self._details is not None and not isinstance(self._details.result, GetResult):
+            return True
+        return self._page is None or self._page.warning is not None
+
+    async def _recover(self, *, has_failed: bool) -> None:
+        has_failed &= self._page is not None  # Otherwise the scan has failed, and is repeated now.
+        self._report()
+        if self._is_incomplete:
+            key = self._table.cursor_key if self._details is None else self._details.key
+            await self._return_to(BrowserPosition(self._prefix, key, self._details is not None))
+        if has_failed:
+            self._report(RECOVERED, WARN)
 
     async def _turn(self, by: int) -> None:
         if self._listing is None or self._details is not None:
@@ -309,24 +346,51 @@ class KeyBrowser(Dialog[BrowserPosition]):
         return await self._call(self._store.read, key)
 
     async def _edit(self, key: str) -> None:
-        seen = await self._current_versions(key)
-        text, ttl = _editable_text(seen), ""
-        if seen.type not in typed_edits.HELP:  # Saving a draft again could repeat an update.
-            text, ttl = self._drafts.get(key, (text, ttl))
+        seen, unsaved = await self._current_versions(key), self._edits.unsaved.get(key)
+        base = seen if seen.type in typed_edits.HELP else None
+        initial = unsaved or Edit(Draft(key, _editable_text(seen), "", _first_value(seen)), base)
+        if initial.base is None or initial.base.type != seen.type:
+            initial = initial._replace(base=base)
+        edit = await self._run_editor(initial, seen, is_resumed=unsaved is not None)
+        if edit is None:
+            self._edits.unsaved.pop(key, None)
+            return
+        self._edits.unsaved[key] = edit
+        question = self._question_before_saving(edit, seen)
+        if question and not await self._confirm((), question, seen):
+            return
+        ttl_s = parse_ttl_field(edit.draft.ttl)
+        expiry = describe_new_expiry(seen, ttl_s, self._monitor.now_ms)
+        await self._write(
+            Write(key, edit, f"wrote {abbreviate(key)}{expiry}"),
+            partial(self._store.write, edit.base or seen, edit.draft.text.encode(), ttl_s),
+        )
+
+    def _question_before_saving(self, edit: Edit, seen: GetResult) -> str:
+        """Return a question if saving would replace a value that the user may not have seen."""
+        if len(seen.siblings) > 1:
+            return f"The new value replaces all {len(seen.siblings)} siblings:"
+        is_shown = self._details is not None and self._details.result is seen
+        is_known = _first_value(seen) in (edit.draft.original, edit.draft.text.encode())
+        if is_shown or is_known or edit.base is not None or not seen.found:
+            return ""
+        return "The key has changed since this edit began. The new value replaces:"
+
+    async def _run_editor(self, initial: Edit, seen: GetResult, *, is_resumed: bool) -> Edit | None:
+        """Return the edit that the user wants to save, or None if it was discarded."""
         expires_ms = seen.expires_ms
         left = None if expires_ms is None else format_time_left(expires_ms, self._monitor.now_ms)
-        data_type = seen.type or "value"
-        editor = KeyEditor(key, text, ttl, time_left=left, data_type=data_type)
-        edited = await self._show(editor)
-        if edited is None:
-            return
-        self._drafts[key] = edited, editor.ttl
-        if len(seen.siblings) > 1:
-            question = f"The new value replaces all {len(seen.siblings)} siblings:"
-            if not await self._confirm((), question, seen):
-                return
-        await self._write(seen, edited.encode(), parse_ttl_field(editor.ttl))
-        del self._drafts[key]
+        editor = KeyEditor(
+            initial.draft, time_left=left, data_type=seen.type or "value", is_resumed=is_resumed
+        )
+
+        def read() -> Edit:
+            return initial._replace(draft=editor.draft)
+
+        self._edits.read_editor = lambda: None if editor.draft == initial.draft else read()
+        is_saved = await self._show(editor) is not None
+        self._edits.read_editor = lambda: None
+        return read() if is_saved else None
 
     async def _delete(self, key: str) -> None:
         seen = await self._current_versions(key)
@@ -336,30 +400,31 @@ class KeyBrowser(Dialog[BrowserPosition]):
         elif await self._confirm(
             command_arguments("del", [key]), "This permanently deletes:", seen
         ):
-            await self._write(seen, None)
+            write = Write(key, None, f"deleted {abbreviate(key)}")
+            await self._write(write, partial(self._store.write, seen, None))
 
     async def _confirm(self, command: tuple[str, ...], question: str, seen: GetResult) -> bool:
         lines = [question, *(f"  {_summary(version)}" for version in seen.siblings)]
         return await self._show(ConfirmDialog(command, lines, shell=self._shell))
 
-    async def _write(
-        self, seen: GetResult, value: bytes | None, ttl_s: float | None = None
-    ) -> None:
-        written = await self._call(self._store.write, seen, value, ttl_s)
+    async def _write(self, write: Write, send: Callable[[], PutResult | None]) -> None:
+        written = await self._edits.follow(
+            write, self._thread.submit(send), lambda: self in self.app.screen_stack
+        )
         if written is None:
-            self._report("nothing was changed", DIM)
+            self._report(UNCHANGED, DIM)
             return
-        message = f"{'deleted' if value is None else 'wrote'} {abbreviate(seen.text)}"
+        message = write.confirmation
         try:
             if self._details is None:
-                self._update_row(await self._call(self._store.read, seen.text))
+                self._update_row(await self._call(self._store.read, write.key))
             else:
-                await self._open(seen.text)
+                await self._open(write.key)
         except StoreError as error:
             self._report(f"{message}, but reading the key back failed: {error.message}", WARN)
             return
         self._redraw()
-        self._table.move_to(seen.text)
+        self._table.move_to(write.key)
         if written.siblings > 1:
             self._report(f"{message}; a concurrent write was kept as a sibling", WARN)
         else:
@@ -422,6 +487,12 @@ class KeyBrowser(Dialog[BrowserPosition]):
         if not self._reject_if_read_only():
             self._start_dialog(partial(self._on_selection, self._edit))
 
+    def action_resume(self) -> None:
+        if keys := self._edits.resumable_keys:
+            self._start_dialog(partial(self._edit, keys[0]))
+        else:
+            self._report("there is no unsaved edit", DIM)
+
     def action_delete(self) -> None:
         if not self._reject_if_read_only():
             self._start_dialog(partial(self._on_selection, self._delete))
@@ -461,6 +532,12 @@ class KeyBrowser(Dialog[BrowserPosition]):
             self._start_dialog(partial(self._edit, event.value))
 
 
+def _describe_unsaved(keys: Sequence[str]) -> Text:
+    others = f" and {len(keys) - 1} more" if len(keys) > 1 else ""
+    first = abbreviate(next(iter(keys), ""))
+    return Text.assemble((f"unsaved edit of {first}{others}", WARN), ("  press u to continue", DIM))
+
+
 def _row(entry: KeyEntry, now_ms: int, *, has_types: bool) -> Row:
     if entry.versions == 1:
         value = Cell(entry.preview, full_text=entry.preview)
@@ -480,13 +557,17 @@ def _summary(version: Version) -> str:
     return text if version.type == "value" else f"{text} ({version.type})"
 
 
+def _first_value(result: GetResult) -> bytes:
+    values = (version.value for version in result.siblings if version.type == "value")
+    return next((value for value in values if value is not None), b"")
+
+
 def _editable_text(result: GetResult) -> str:
     """Return the first value as text. Raise `InvalidRequestError` if it is binary."""
     if result.type in typed_edits.HELP:
         value = typed_edits.editable_content(result)
     else:
-        values = (version.value for version in result.siblings if version.type == "value")
-        value = next((value for value in values if value is not None), b"")
+        value = _first_value(result)
     try:
         return value.decode("utf-8")
     except UnicodeDecodeError as error:

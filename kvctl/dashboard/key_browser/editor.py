@@ -2,12 +2,14 @@
 
 from typing import ClassVar
 
+from msgspec.structs import replace
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Horizontal
 
-from kvctl.dashboard.dialogs.edit import KEY_HINTS, EditDialog
+from kvctl.dashboard.dialogs.edit import EditDialog
+from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.key_browser import typed_edits
 from kvctl.dashboard.key_browser.requests import NO_TTL, parse_ttl_field
 from kvctl.dashboard.widgets.glyphs import DIM
@@ -18,7 +20,7 @@ from kvctl_node.errors import InvalidRequestError
 
 
 class KeyEditor(EditDialog):
-    """Edits a value and its TTL. Once the dialog has closed, `ttl` holds the TTL as typed."""
+    """Edits a value and its TTL."""
 
     DEFAULT_CSS = """
     KeyEditor Horizontal { height: 1; }
@@ -28,24 +30,34 @@ class KeyEditor(EditDialog):
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("tab,shift+tab", "app.focus_next", "other field", priority=True)
     ]
-    HINTS = key_hints(("ctrl+s", "save"), ("escape", "cancel"), ("tab", "value/TTL"))
 
     def __init__(
-        self, key: str, text: str, ttl: str, *, time_left: str | None, data_type: str = "value"
+        self,
+        draft: Draft,
+        *,
+        time_left: str | None,
+        data_type: str = "value",
+        is_resumed: bool = False,
     ) -> None:
         """Create the editor. `time_left` is the stored value's remaining TTL, if it has one."""
-        super().__init__(key, text)
+        super().__init__(draft.key, draft.text)
+        self._initial = draft
         self._data_type = data_type
-        if data_type in typed_edits.HELP:
-            self.HINTS = KEY_HINTS
-        self._ttl = TextField(value=ttl, placeholder=time_left or NO_TTL, compact=True)
+        hints = [("ctrl+s", "save"), ("escape", "discard" if is_resumed else "cancel")]
+        if data_type not in typed_edits.HELP:
+            hints.append(("tab", "value/TTL"))
+        self.HINTS = key_hints(*hints)
+        if is_resumed:
+            self._title += " (unsaved edit)"
+        self._ttl = TextField(value=draft.ttl, placeholder=time_left or NO_TTL, compact=True)
         self._ttl_help = "e.g. 30s or 2h" + (
             f"; empty keeps it, `{NO_TTL}` removes it" if time_left else ""
         )
 
     @property
-    def ttl(self) -> str:
-        return self._ttl.value
+    def draft(self) -> Draft:
+        """The value and the TTL as typed, also once the dialog has closed."""
+        return replace(self._initial, text=self._area.value, ttl=self._ttl.value)
 
     def extra_fields(self) -> ComposeResult:
         if help_text := typed_edits.HELP.get(self._data_type):
@@ -61,7 +73,7 @@ class KeyEditor(EditDialog):
 
     def action_write(self) -> None:
         try:
-            parse_ttl_field(self.ttl)
+            parse_ttl_field(self._ttl.value)
             if self._data_type == "counter":
                 typed_edits.parse_total(self._area.value.encode())
         except InvalidRequestError as error:

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING
 
 from textual.app import App
 
+from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.key_browser.edits import Edits
 from kvctl.dashboard.key_opener import KeyOpener
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
@@ -37,6 +39,14 @@ class BrowserLauncher:
         self._key_opener = key_opener
         self._open_engine = open_engine
         self._read_only = read_only
+        self.edits = Edits(app)
+
+    def adopt(self, draft: Draft) -> str:
+        """Keep an earlier dashboard's draft if it can be saved here, and say how to continue."""
+        if self._read_only:
+            return ""
+        self.edits.adopt(draft)
+        return "press b, then u to continue it"
 
     def open(self, position: "BrowserPosition | None" = None) -> None:
         """Show the key browser, or explain that there is no cluster to browse."""
@@ -49,6 +59,7 @@ class BrowserLauncher:
         browser = KeyBrowser(
             KeyStore(self._open_engine),
             self._monitor,
+            self.edits,
             read_only=self._read_only,
             shell=self._status.shell,
             position=position,

@@ -9,6 +9,7 @@
 * `key_facts`: a key's place on the ring, and what the view has observed of the key.
 * `log_repeats`: runs of log entries that differ only in their numbers.
 * `narration_screens`: the screens of a narrated step that is too long for one.
+* `outage_level`: how badly the cluster is impaired.
 * `outages`: why a node does not respond, and how to bring it back.
 * `overview_layout`: the size of each pane of the overview page.
 * `partition_detection`: why a write times out right after a partition.

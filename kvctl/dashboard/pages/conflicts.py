@@ -210,8 +210,9 @@ class ConflictsPage(Page):
             self._row_inputs = inputs
             self._keys = {} if scan is None else {conflict.key: conflict for conflict in scan.keys}
             self._marked &= self._keys.keys()
-            for resolved in self._drafts.keys() - self._keys.keys():
-                del self._drafts[resolved]
+            if scan is not None and not (scan.gaps or scan.has_more):  # An outage can hide a key.
+                for resolved in self._drafts.keys() - self._keys.keys():
+                    del self._drafts[resolved]
             self._divergent = {item.key: item for item in unlisted_divergent_keys(context.view)}
             listed = heapq.merge(self._keys.items(), sorted(self._divergent.items()))
             self._rows = [

@@ -3,6 +3,13 @@
   const terminal = document.getElementById("terminal");
   const hasEnded = () => document.body.classList.contains("-closed");
 
+  // The tab keeps its ID across a reload, so that it receives the outcome of its own work. The ID
+  // is stored only between two pages, because a duplicated tab would inherit it.
+  const tab = sessionStorage.getItem("tab") ?? crypto.randomUUID();
+  sessionStorage.removeItem("tab");
+  addEventListener("pagehide", () => sessionStorage.setItem("tab", tab));
+  terminal.dataset.sessionWebsocketUrl += `/${tab}`;
+
   // Shrink the font until 80 letters of 0.6 em fit on a narrow screen, such as a phone's.
   terminal.dataset.fontSize = Math.min(terminal.dataset.fontSize, Math.floor(innerWidth / 48));
 
@@ -58,10 +65,6 @@
     const letter = String.fromCharCode(event.keyCode).toLowerCase();
     if (browserKeys.includes(event.key) || (event.ctrlKey && browserLetters.includes(letter))) {
       event.stopPropagation(); // The terminal would cancel it.
-    } else if (event.key === "Escape" && !event.isComposing) {
-      // The terminal sends one byte, which the next key would turn into an escape sequence. The
-      // Kitty protocol's code is unambiguous.
-      replaceKey(event, "\x1b[27u");
     } else if (event.key?.codePointAt(0) > 0xffff && !event.isComposing) {
       // The terminal sends half of the surrogate pair, which ends the session.
       replaceKey(event, event.key);
@@ -71,15 +74,15 @@
   };
   addEventListener("keydown", (event) => hasEnded() || onKey(event), { capture: true });
 
-  // Textual drops NUL from a paste, and takes what follows an escape character for key presses.
-  const checkPaste = (event) => {
-    if (/[\0\x1b]/.test(event.clipboardData.getData("text"))) {
-      event.stopPropagation();
+  // The terminal would drop the line breaks of text that is inserted in one piece, as by dictation.
+  terminal.addEventListener("beforeinput", (event) => {
+    if (event.inputType === "insertText" && /[\r\n]/.test(event.data)) {
       event.preventDefault();
-      alert("Nothing was pasted, because the text contains a NUL or an escape character.");
+      const clipboardData = new DataTransfer();
+      clipboardData.setData("text/plain", event.data);
+      event.target.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
     }
-  };
-  addEventListener("paste", checkPaste, { capture: true });
+  });
 
   // A right-click opens the dashboard's menu. With Shift, it opens the browser's.
   terminal.addEventListener("contextmenu", (event) => event.shiftKey || event.preventDefault());

@@ -9,11 +9,13 @@ import secrets
 import signal
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from copy import copy
 
 import psutil
 from aiohttp import web
 from textual_serve.server import Server
 
+from kvctl.dashboard.exit_report import TAB_VARIABLE
 from kvctl.dashboard.web.origin_policy import (
     HOST,
     PLACEHOLDER_URL,
@@ -92,8 +94,15 @@ class GuardedServer(Server):
         app: web.Application = await self._make_app()
         # The page's script appends a query string of its own to the WebSocket's URL.
         app.router.add_get("/ws/{token}", self.handle_websocket)
+        app.router.add_get("/ws/{token}/{tab:[0-9a-f-]{36}}", self._handle_tab)
         app.middlewares.append(self._guard)
         return app
+
+    async def _handle_tab(self, request: web.Request) -> web.WebSocketResponse:
+        """Run a dashboard that knows the ID of its tab."""
+        session = copy(self)
+        session.command = f"export {TAB_VARIABLE}={request.match_info['tab']}; {self.command}"
+        return await session.handle_websocket(request)
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:

@@ -13,8 +13,11 @@ from threading import Thread
 from typing import Any
 
 from textual.app import App
+from textual.drivers import web_driver
 from textual.drivers.web_driver import WebDriver
 from textual.messages import ExitApp
+
+from kvctl.dashboard.browser_input import BrowserInputParser
 
 FLUSH_TIMEOUT_S = 1.0
 
@@ -41,6 +44,8 @@ class TabDriver(WebDriver):
 
     def run_input_thread(self) -> None:
         """Dispatch the input, and quit when it ends."""
+        # The base class offers no hook to replace its parser.
+        vars(web_driver)["XTermParser"] = BrowserInputParser
         super().run_input_thread()
         if not self.exit_event.is_set():
             self._app.post_message(ExitApp())

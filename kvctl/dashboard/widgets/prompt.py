@@ -4,6 +4,7 @@ While the field contains text, Tab completes it or does nothing, but never moves
 letters therefore cannot reach a page, where they would trigger key bindings.
 """
 
+import re
 from collections.abc import Callable
 from typing import Any, ClassVar
 
@@ -21,12 +22,13 @@ from textual.widget import Widget
 from textual.widgets import Input, Static
 
 from kvctl.dashboard.pasting import pasted_text
-from kvctl.text.escaping import shell_quote
-from kvctl.text.typed_commands import ends_in_quotes, strip_blanks
+from kvctl.text.literal_insertion import append_literal
+from kvctl.text.typed_commands import strip_blanks
 from kvctl.text.width import cell_width, stabilize_width
 
 PLACEHOLDER = "?"
 COMMAND_LABEL = ":"
+_BEFORE_COMMAND = re.compile(r"[ \t]*(kvctl[ \t]+)?")
 
 Completer = Callable[[str], str]
 """A function that returns its input with the last word completed, or "" if nothing matches."""
@@ -64,23 +66,21 @@ class TextField(Input):
         self._paste(self.app.clipboard)
 
     def _paste(self, text: str) -> None:
-        """Insert text. Several lines are a script in an empty prompt, or else one argument."""
+        """Insert text. It is data in a command's arguments, and otherwise a line or a script."""
         start, end = sorted(self.selection)
         before, line = self.value[:start], text.strip("\n")
         is_alone = not strip_blanks(before + self.value[end:])
-        if self.receive_script and ends_in_quotes(before):
-            self.replace(text, start, end)
+        if self.receive_script and not _BEFORE_COMMAND.fullmatch(before):
+            self.replace(append_literal(before, text), 0, end)
         elif "\n" not in line:
             self.replace(line, start, end)
             if line != text and not (is_alone and self.receive_script):
                 self.notify("pasted one line, without its line break")
-        elif self.receive_script is None:
-            count = line.count("\n") + 1
-            self.notify(f"cannot paste {count} lines into a one-line field", severity="warning")
-        elif is_alone:
+        elif self.receive_script and is_alone:
             self.receive_script(text)
         else:
-            self.replace(shell_quote(text), start, end)
+            count = line.count("\n") + 1
+            self.notify(f"cannot paste {count} lines into a one-line field", severity="warning")
 
     def set_completer(self, complete: Completer) -> None:
         """Use `complete` for inline suggestions and tab completion."""

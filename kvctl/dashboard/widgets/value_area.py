@@ -75,6 +75,15 @@ class ValueArea(TextArea):
         result = super().edit(replace(edit, text=text))
         return replace(result, replaced_text=result.replaced_text.translate(self._originals))
 
+    def _recompute_cursor_offset(self) -> None:
+        """Tolerate a cursor beyond the end of the text.
+
+        An undo or redo updates the scrollbar, and thus scrolls to the cursor, before it moves the
+        cursor. See https://github.com/Textualize/textual/issues/6686.
+        """
+        location = self.clamp_visitable(self.cursor_location)
+        self._cursor_offset = self.wrapped_document.location_to_offset(location)
+
     def get_line(self, line_index: int) -> Text:
         """Return a line to draw. An edit may also have left a combining mark without its letter."""
         line = self.document[line_index]

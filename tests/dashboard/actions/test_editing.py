@@ -4,6 +4,7 @@ import pytest
 from textual.events import Paste
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
 
@@ -68,5 +69,17 @@ def test_placeholders_are_marked_and_explained_while_there_are_any() -> None:
         dashboard.app.post_message(Paste("\u0301"))
         await dashboard.until(lambda: "e\u0301" in dashboard.text)
         assert "stands for" not in dashboard.text and "no text is selected" not in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+def test_a_failed_edit_survives_a_scan_that_an_outage_leaves_incomplete() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await open_editor(dashboard, "old")
+        dashboard.cluster.error = UnavailableError("no quorum")
+        await dashboard.play(("x ctrl+s", None, "no quorum"))
+        await dashboard.observe(ConflictScan(NOW_MS + 1, (), gaps="9 ranges have no quorum"))
+        await open_editor(dashboard, "old", 2)
+        assert "xold" in dashboard.text
 
     run_dashboard(scenario, *busy_cluster())

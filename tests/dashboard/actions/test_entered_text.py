@@ -1,5 +1,6 @@
 """Tests that text is stored as it was typed or pasted, or else refused."""
 
+import re
 import shlex
 from collections.abc import Callable, Iterator
 from random import Random
@@ -8,6 +9,7 @@ import pytest
 from textual._xterm_parser import XTermParser
 
 from kvctl.dashboard.terminal_encoding import InputDecoder
+from kvctl.dashboard.widgets.value_area import ValueArea
 from tests.dashboard.actions.test_editing import open_editor
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import misrendered_lines
@@ -17,8 +19,9 @@ pytestmark = pytest.mark.ci
 FRAGMENTS = (
     *("a", "temp", "n", " ", "\n", "\\", "#", "हिंदी", "中", "\u0301", "e\u0301\u0302\u0303\u0304"),
     *("\u2764\ufe0f", "👨\u200d👩\u200d👧", "🇮🇳", "👍🏽", "\u00a0", "\u200c", "\u3000", "\u2028"),
+    *("'", '"', "$", "\\\n", '{"a":'),
 )
-ENTER, SAVE = "\r", "\x13"
+ENTER, SAVE, UNDO, REDO, LEFT = "\r", "\x13", "\x1a", "\x19", "\x1b[D"
 
 
 def texts(seed: int, count: int) -> Iterator[str]:
@@ -81,6 +84,49 @@ def test_the_prompt_stores_any_text_in_quotes() -> None:
     run_dashboard(scenario, *busy_cluster())
 
 
+@pytest.mark.parametrize("quote", ["", "'", '"', "$'"])
+def test_a_paste_arrives_exactly_at_any_place_in_an_argument(quote: str) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        random = Random(quote)
+        for text in texts(6, 12):
+            before, after = "ab"[: random.randint(0, 2)], "cd"[: random.randint(0, 2)]
+            rest = f"{after}{quote[-1:]}{random.choice(['', ' --blind'])}"
+            keys = f":put k {quote}{before}{rest}{LEFT * len(rest)}{pasted(text)}{ENTER}"
+            assert await stored_by(dashboard, keys) == before + text + after
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_undo_and_redo_restore_edits_that_are_taller_than_the_editor(seed: int) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        random, states, current = Random(seed), [""], 0
+        await open_editor(dashboard, "")
+        for step in ("paste", "undo", *random.choices(("paste", "replace", "undo", "redo"), k=12)):
+            if step == "undo":
+                keys, current = UNDO, max(current - 1, 0)
+            elif step == "redo":
+                keys, current = REDO, min(current + 1, len(states) - 1)
+            else:
+                is_tall = current == 0 or random.random() < 0.5
+                text = "\n".join(texts(random.randrange(100), 48 if is_tall else 2))
+                area = dashboard.app.screen.query_one(ValueArea)
+                if step == "replace":
+                    area.select_all()
+                else:
+                    area.move_cursor(area.document.end)
+                states[current + 1 :] = [states[current] * (step == "paste") + text]
+                keys, current = pasted(text), current + 1
+            send(dashboard, keys)
+            await dashboard.settle()
+            assert dashboard.app.screen.query_one(ValueArea).value == states[current], step
+        send(dashboard, pasted("\n" * 48) + UNDO + "x")
+        stored = await stored_by(dashboard, SAVE)
+        assert stored is not None and stored.count("x") == 1, "the next character is kept"
+
+    run_dashboard(scenario, *busy_cluster(), size=(80, 24))
+
+
 def test_the_prompt_stores_several_pasted_lines_as_one_value() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for first, second in zip(texts(3, 10), texts(4, 10), strict=True):
@@ -95,10 +141,11 @@ def test_the_prompt_stores_an_unquoted_word_whole_or_refuses_it() -> None:
         was_stored = set()
         for text in texts(5, 20):
             word = text.replace(" ", "").replace("\n", "") or "a"
-            if "\\\\" in word or "\\#" in word:  # These backslashes are deliberate quoting.
+            if re.search(r"""\\[\\#${]|['"]""", word):  # This is deliberate quoting.
                 continue
             stored = await stored_by(dashboard, f":put k {word}{ENTER}")
-            assert stored == (None if "\\" in word or word.startswith("#") else word)
+            may_refuse = "\\" in word or word.startswith("#")
+            assert stored == word or (stored is None and may_refuse)
             was_stored.add(stored is not None)
         assert was_stored == {False, True}
 

@@ -12,7 +12,7 @@ import pytest
 from textual.events import Paste
 
 from kvctl.dashboard import exit_report
-from kvctl.dashboard.exit_report import ExitNotice, ExitReport
+from kvctl.dashboard.exit_report import Draft, ExitNotice, ExitReport
 from kvctl.engine import restore_health
 from kvctl.errors import KvctlError
 from tests.dashboard.dashboard_pilot import Dashboard, FakeCluster, run_dashboard
@@ -126,3 +126,27 @@ def test_a_saved_success_expires_but_a_warning_does_not(
     report.deliver(notices)
     os.utime(next(tmp_path.iterdir()), (0, 0))
     assert report.take_saved() == notices[1:]
+
+
+def test_a_tab_has_the_first_claim_to_its_own_notices(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exit_report, "has_closed", lambda _: True)
+    clock = SimpleNamespace(time=lambda: 100, time_ns=lambda: 1)
+    monkeypatch.setattr(exit_report, "time", clock)
+    reloaded, other = (ExitReport(Mock(), tmp_path, tab) for tab in ("a", "b"))
+    notices = [ExitNotice("left unsaved", draft=Draft("k", "text", "5s", b"\xff"))]
+
+    def leave_tab() -> None:
+        clock.time = lambda: 102
+        ExitReport(Mock(), tmp_path, "a").deliver(notices)
+        os.utime(next(tmp_path.iterdir()), (101, 101))
+        assert other.take_saved() == []
+
+    leave_tab()
+    assert reloaded.take_saved() == notices
+    leave_tab()
+    assert ExitReport(Mock(), tmp_path).take_saved() == notices, "a new dashboard need not wait"
+    leave_tab()
+    clock.time = lambda: 102 + exit_report.RELOAD_S
+    assert other.take_saved() == notices, "the tab was closed"

@@ -66,7 +66,10 @@ def test_a_one_line_field_accepts_one_line_and_rejects_more() -> None:
         assert (field.value, dashboard.cluster.calls) == ("kill n2", [])
         assert len(notices()) == 1, "a command's line end needs no notice"
         await paste(dashboard, "space", "n3\n")
-        assert field.value == "kill n2 n3" and "without its line break" in notices()[-1]
+        assert field.value == r"kill n2 $'n3\n'", "an argument keeps its line break"
+        await dashboard.press("escape", "colon", *"kvctl")
+        await paste(dashboard, "space", "kill n2\n")
+        assert field.value == "kvctl kill n2" and "without its line break" in notices()[-1]
         await dashboard.press("escape")
         await paste(dashboard, "\N{NO-BREAK SPACE}", "kill n2")
         await dashboard.until(lambda: "  kill n2" in dashboard.text)

@@ -241,6 +241,9 @@ def test_the_page_accepts_the_mouse_pasting_resizing_and_bad_links(
         await tab.shows("A stale read ✓")
         await tab.press("n")
         await tab.shows("siblings(cart) > 1")
+        await browser.call("Input.insertText", text="settle\nsettle")  # as by dictation
+        await tab.shows("Run 2 pasted commands")
+        await tab.press("n")
 
         for fragment, error in {
             "puzzle=<img>": "unknown puzzle '<img>'",

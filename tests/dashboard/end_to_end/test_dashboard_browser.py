@@ -170,6 +170,38 @@ def test_a_key_can_type_an_emoji(browse: Browse, cluster: Cluster) -> None:
         browse(scenario)
 
 
+def test_pasted_and_dictated_text_survives_escape_and_a_reload(
+    browse: Browse, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TEXTUAL_DISABLE_KITTY_KEY", "1")
+    text, client = 'print("a\\\\b")\\\n\x1b[31mred', cluster.client()
+    with serve_dashboard(cluster, "--writable") as server:
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            await browser.until_true(HAS_FOCUS)
+            await browser.call("Browser.grantPermissions", permissions=CLIPBOARD_PERMISSIONS)
+            await browser.type(':put pasted "')
+            await browser.evaluate(f"navigator.clipboard.writeText({text!r})")
+            await browser.press_chord("v", ord("V"), ctrl=True)
+            await browser.type('"\r:abc')
+            await browser.press_chord("Escape", 27)
+            await browser.type("bpdictated\r")
+            await browser.until(lambda text: "Edit the value of dictated" in text)
+            await browser.call("Input.insertText", text="one\ntwo\n\nthree")
+            await browser.until(lambda text: "three" in text)
+            await browser.call("Page.reload")
+            await browser.until(lambda text: "left unsaved" in text)
+            await browser.type("bu")
+            await browser.press_chord("s", ord("S"), ctrl=True)
+            await browser.until(lambda _: client.get("dictated").found)
+            assert client.get("dictated").value == b"one\ntwo\n\nthree"
+            assert client.get("pasted").value == text.encode()
+
+        browse(scenario)
+
+
 def test_a_reload_says_that_the_cluster_is_gone(browse: Browse, tmp_path: Path) -> None:
     with (
         Cluster(nodes=3, name="gone", home=tmp_path) as cluster,
@@ -208,12 +240,6 @@ def test_a_key_acts_in_the_dashboard_or_in_the_browser(browse: Browse, cluster: 
             ):
                 dispatch = f"{target}.dispatchEvent(new {event}, cancelable: true}}))"
                 assert await browser.evaluate(dispatch) is not is_canceled, event
-
-            await browser.call("Browser.grantPermissions", permissions=CLIPBOARD_PERMISSIONS)
-            await browser.evaluate("alert = text => { window.refusal = text }")
-            await browser.evaluate(r"navigator.clipboard.writeText('\x1b[31mred')")
-            await browser.press_chord("v", ord("V"), ctrl=True)
-            await browser.until_true("window.refusal")
 
         browse(scenario)
 

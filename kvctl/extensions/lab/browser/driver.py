@@ -3,21 +3,19 @@
 from collections.abc import Callable
 from typing import Any
 
-from textual._xterm_parser import XTermParser
 from textual.app import App
 from textual.constants import ESCAPE_DELAY
 from textual.driver import Driver
-from textual.events import Key, Paste, Resize
+from textual.events import Resize
 from textual.geometry import Size
 
-from kvctl.dashboard.pasting import PASTE_END, PASTE_START
+from kvctl.dashboard.browser_input import BrowserInputParser
 
 _MODES = "\x1b[?1049;1000;1003;1006;2004"
 """The alternate screen, mouse buttons and motion, SGR mouse reports, and bracketed paste."""
 _HIDE_CURSOR = "\x1b[?25l"
 _DISABLE_LINE_WRAP = "\x1b[?7l"
 """A frame that was drawn before the terminal shrank must be clipped instead of wrapped."""
-_ESCAPE = "\x1b"
 
 
 class PageDriver(Driver):
@@ -26,7 +24,7 @@ class PageDriver(Driver):
     def __init__(self, app: App[Any], draw: Callable[[str], None], size: Size) -> None:
         super().__init__(app, size=size)
         self._draw = draw
-        self._parser = XTermParser()
+        self._parser = BrowserInputParser()
         self._output: list[str] = []
         self._accepts_input = False
 
@@ -59,13 +57,10 @@ class PageDriver(Driver):
         self.process_message(Resize(size, size))
 
     def feed(self, data: str) -> None:
-        """Handle one key, mouse report or paste. xterm.js never splits an escape sequence."""
+        """Handle one key, mouse report or paste."""
         if not (self._accepts_input and data):
             return
-        if data.startswith(PASTE_START):  # The parser would take an ESC in the text for a key.
-            self.process_message(Paste(data.removeprefix(PASTE_START).removesuffix(PASTE_END)))
-            return
-        for event in [Key("escape", data)] if data == _ESCAPE else self._parser.feed(data):
+        for event in self._parser.feed(data):
             self.process_message(event)
         self._loop.call_later(2 * ESCAPE_DELAY, self._end_unknown_sequence)
 

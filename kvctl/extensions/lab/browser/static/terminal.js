@@ -18,6 +18,14 @@ function isBrowserKey({ key, ctrlKey, shiftKey }) {
   return /^F\d+$/.test(key) || (shiftKey && key === "Tab") || (ctrlKey && /^[vrl0=+-]$/i.test(key));
 }
 
+// The terminal would drop the line breaks of text that is inserted in one piece, as by dictation.
+function pasteInsertedLines(terminal, event) {
+  if (event.inputType === "insertText" && /[\r\n]/.test(event.data)) {
+    event.preventDefault();
+    terminal.paste(event.data);
+  }
+}
+
 export function openTerminal(element, send) {
   const terminal = new Terminal({
     fontFamily: "Menlo, 'Cascadia Mono', 'DejaVu Sans Mono', Consolas, monospace",
@@ -28,6 +36,7 @@ export function openTerminal(element, send) {
   terminal.loadAddon(addon);
   terminal.open(element);
   terminal.attachCustomKeyEventHandler((event) => !isBrowserKey(event));
+  element.addEventListener("beforeinput", (event) => pasteInsertedLines(terminal, event));
   terminal.onData((data) => send({ type: "input", data: data.toWellFormed() }));
   terminal.onResize(({ cols, rows }) => send({ type: "resize", columns: cols, rows }));
   terminal.parser.registerOscHandler(CLIPBOARD_SEQUENCE, (payload) => {

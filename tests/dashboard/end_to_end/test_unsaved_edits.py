@@ -1,0 +1,150 @@
+"""Tests that an edit in the key browser survives until it is saved or discarded."""
+
+import threading
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl.api import Cluster
+from kvctl.client import Client
+from kvctl.dashboard.actions.controller import RECOVERED
+from kvctl.dashboard.exit_report import Draft, ExitNotice
+from kvctl.dashboard.key_browser import dialog
+from kvctl.dashboard.key_browser.requests import KeyStore
+from kvctl.dashboard.model.outage_level import Outage
+from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
+from tests.dashboard.dashboard_pilot import Dashboard
+from tests.dashboard.end_to_end.test_browser_and_traffic import press_until, run_on
+from tests.support.waiting import DEADLINE_S
+
+pytestmark = [pytest.mark.slow, pytest.mark.ci]
+
+
+@pytest.fixture
+def client(three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+    monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
+    with three_nodes.client() as connected:
+        yield connected
+
+
+def fail_once(
+    monkeypatch: pytest.MonkeyPatch,
+    method: str,
+    error: StoreError | None = None,
+    gate: threading.Event | None = None,
+) -> None:
+    """Make the key browser's next request of a kind fail, once `gate` is set."""
+    original = getattr(KeyStore, method)
+
+    def fail(*_: object) -> None:
+        monkeypatch.setattr(KeyStore, method, original)
+        if gate is not None:
+            gate.wait(DEADLINE_S)
+        raise error or UnavailableError("no quorum")
+
+    monkeypatch.setattr(KeyStore, method, fail)
+
+
+async def edit(dashboard: Dashboard, key: str) -> None:
+    await dashboard.press("b", "p", *key)
+    await press_until(dashboard, "enter", f"Edit the value of {key}")
+
+
+def test_a_draft_outlives_the_browser_until_it_is_saved_or_discarded(
+    three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for key in ("kept", "dropped"):
+            fail_once(monkeypatch, "write")
+            await edit(dashboard, key)
+            await press_until(dashboard, "a tab 5 m enter", "no quorum")
+            await dashboard.press("colon", "escape")
+        client.put("kept", "newer", w=3)
+        await press_until(dashboard, "b", "unsaved edit of kept and 1 more")
+        await press_until(dashboard, "u", "kept (unsaved edit)")
+        await press_until(dashboard, "ctrl+s", "has changed since this edit began")
+        assert "newer" in dashboard.text
+        await press_until(dashboard, "y", "wrote kept with a TTL of 5m")
+        await press_until(dashboard, "u", "dropped (unsaved edit)")
+        await press_until(dashboard, "escape u", "there is no unsaved edit")
+        assert (client.get("kept").value, client.get("dropped").found) == (b"a", False)
+
+    run_on(three_nodes, scenario)
+
+
+@pytest.mark.parametrize("error", [UnavailableError("failed"), IndeterminateError("failed")])
+def test_a_counter_is_saved_again_only_if_the_increment_was_not_applied(
+    three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch, error: StoreError
+) -> None:
+    key = type(error).__name__.lower()
+    client.increment(key, 5, w=3)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        fail_once(monkeypatch, "write", error)
+        await edit(dashboard, key)
+        await press_until(dashboard, "1 ctrl+s", "failed")
+        client.increment(key, 100, w=3)
+        if isinstance(error, IndeterminateError):
+            await press_until(dashboard, "u", "there is no unsaved edit")
+        else:
+            await press_until(dashboard, "u ctrl+s", f"wrote {key}")
+            assert client.get(key).total == 115
+
+    run_on(three_nodes, scenario)
+
+
+@pytest.mark.usefixtures("client")
+def test_a_save_that_fails_after_the_browser_has_closed_is_reported(
+    three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        notify = vars(dashboard.app)["notify"] = Mock()
+        fail_once(monkeypatch, "write", gate=(gate := threading.Event()))
+        await edit(dashboard, "late")
+        await dashboard.press("a", "ctrl+s", "escape")
+        gate.set()
+        await dashboard.until(lambda: notify.called)
+        assert notify.call_args.args == ("the save of late failed: no quorum",)
+
+    run_on(three_nodes, scenario)
+
+
+@pytest.mark.usefixtures("client")
+@pytest.mark.parametrize("is_saving", [True, False])
+def test_a_quit_reports_a_failed_save_and_hands_over_the_draft(
+    three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch, is_saving: bool
+) -> None:
+    gate, notices = threading.Event(), list[ExitNotice]()
+    report: Any = SimpleNamespace(announce=lambda _: gate.set(), deliver=notices.extend)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.exit_report = report
+        fail_once(monkeypatch, "write", gate=gate)
+        await edit(dashboard, "quit")
+        await dashboard.press("a", *["ctrl+s"] * is_saving)
+
+    run_on(three_nodes, scenario)
+    assert notices == [
+        *[ExitNotice("the save of quit failed: no quorum")] * is_saving,
+        ExitNotice("the edit of quit was left unsaved", draft=Draft("quit", "a", "", b"")),
+    ]
+
+
+def test_a_quorum_error_ends_with_the_outage(
+    three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.put("0-listed", "v", w=3)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        for method, keys, outcome in (("list_keys", "b", "0-listed"), ("read", "e", RECOVERED)):
+            monkeypatch.setattr(dialog, "outage_level", lambda _: Outage.NO_QUORUM)
+            fail_once(monkeypatch, method)
+            await press_until(dashboard, keys, "no quorum")
+            monkeypatch.setattr(dialog, "outage_level", lambda _: Outage.IMPAIRED)
+            await press_until(dashboard, "", outcome)
+            assert "no quorum" not in dashboard.text
+
+    run_on(three_nodes, scenario)
