@@ -60,6 +60,18 @@ def rim_raster(width: int, height: int) -> Raster:
     return _band(width, height, radius - RIM_PIXELS, radius)
 
 
+@lru_cache(maxsize=16)
+def hole_cells(width: int, height: int) -> frozenset[tuple[int, int]]:
+    """Return the column and row of each cell that lies entirely inside the ring."""
+    inner = min(width, 2 * height) / 2 * (1 - THICKNESS)
+    return frozenset(
+        (x, y)
+        for y, row in enumerate(_band(width, height, 0, inner))
+        for x, pixels in enumerate(row)
+        if None not in pixels
+    )
+
+
 def _band(width: int, height: int, inner: float, outer: float) -> Raster:
     """Rasterize the pixels whose distance from the center is between `inner` and `outer`."""
     center_x, center_y = width / 2, float(height)

@@ -14,6 +14,7 @@ latest request, and lines lead from the request's coordinator to the nodes invol
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
+from itertools import product
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -28,6 +29,7 @@ from textual.widget import Widget
 from kvctl.dashboard.charts.ring_raster import (
     Arcs,
     Pixels,
+    hole_cells,
     inner_label_origin,
     inner_line,
     partition_at,
@@ -64,7 +66,7 @@ GAP_PIXELS, GAP_SHARE_MAX = 2.5, 0.2
 TEXT_GAP = 2
 """The cells between two texts inside the ring. With one, they would read as a single phrase."""
 LABEL_SHIFT_MAX = 3
-"""How many cells a label may move onto its arc to keep that gap."""
+"""How many cells a label may move sideways to keep that gap."""
 
 LEGEND_HEIGHT = 2
 LEGEND_PANE_HEIGHT_MIN = 14
@@ -331,7 +333,7 @@ def draw_overlay(
     """Return the overlay's segments by (column, row).
 
     Lines are drawn first, then the caption over them, and then the labels that fit around the
-    caption. A label may move toward its arc to make room.
+    caption. A label covers part of its arc only if there is no room for it nearby.
     """
     cells = dict[tuple[int, int], Segment]()
     for start, end, style in overlay.lines:
@@ -361,5 +363,22 @@ def draw_overlay(
         text = stabilize_width(label)
         x, y = inner_label_origin(position, cell_width(text), width, height)
         outward = 1 if position < 0.5 else -1
-        draw(text, style, [(x + outward * shift, y) for shift in range(LABEL_SHIFT_MAX + 1)])
+        onto_arc = [(x + outward * shift, y) for shift in range(LABEL_SHIFT_MAX + 1)]
+        draw(text, style, [*_clear_origins(x, y, cell_width(text), width, height), *onto_arc])
     return cells
+
+
+def _clear_origins(x: int, y: int, length: int, width: int, height: int) -> list[tuple[int, int]]:
+    """Return the origins near a cell at which a label stays inside the ring, best first.
+
+    A label that touches the ring at both ends would seem to be drawn on top of it.
+    """
+    shifts = product(range(-LABEL_SHIFT_MAX, LABEL_SHIFT_MAX + 1), (0, -1, 1))
+    nearest = sorted(shifts, key=lambda shift: math.hypot(shift[0], 2 * shift[1]))
+    hole = hole_cells(width, height)
+    return [
+        (left, row)
+        for left, row in ((x + dx, y + dy) for dx, dy in nearest)
+        if hole.issuperset([(left, row), (left + length - 1, row)])
+        and not hole.isdisjoint([(left - 1, row), (left + length, row)])
+    ]

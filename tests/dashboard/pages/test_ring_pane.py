@@ -1,12 +1,12 @@
 """Tests for the ring widget in isolation. Text inside the ring must never shift its edge."""
 
 import asyncio
-from itertools import pairwise
+from itertools import pairwise, product
 
 from textual.app import App, ComposeResult
 from wcwidth import wcswidth
 
-from kvctl.dashboard.charts.ring_raster import layout_arcs
+from kvctl.dashboard.charts.ring_raster import layout_arcs, ring_raster
 from kvctl.dashboard.widgets.ring_legend import Rim, scale_rim
 from kvctl.dashboard.widgets.ring_pane import (
     Label,
@@ -72,3 +72,15 @@ def test_labels_never_touch_each_other_or_the_caption() -> None:
         for (y, x, text), (next_y, next_x, _) in pairwise(texts):
             assert y != next_y or x + len(text) < next_x, (height, texts)
         assert height < 14 or len(texts) == len(caption) + len(labels)
+
+
+def test_labels_stay_off_the_ring_if_it_has_room() -> None:
+    for height, count in product(range(12, 30), range(3, 9)):
+        width = 2 * height + height % 3
+        labels = tuple(Label((index + 0.5) / count, f"n{index}") for index in range(count))
+        cells = draw_overlay(RingOverlay(labels=labels), width, height)
+        assert len(cells) == 2 * count, (height, count)
+        raster, blank = ring_raster(width, height), (None, None)
+        for (x, y), cell in cells.items():
+            assert raster[y][x] == blank
+            assert not cell.text or blank in (raster[y][x - 1], raster[y][x + 2]), "in a notch"
