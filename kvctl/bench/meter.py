@@ -8,7 +8,7 @@ from math import inf
 import msgspec
 
 from kvctl.bench.histogram import LatencyHistogram
-from kvctl.bench.progress import Phase, Snapshot
+from kvctl.bench.progress import Outcome, Phase, Snapshot
 from kvctl.bench.schedule import Schedule
 from kvctl.bench.write_times import WriteTimes
 from kvctl.client.batch_protocols import TimedRequest
@@ -164,10 +164,7 @@ class Meter:
                 if finished_s <= self.until_s:
                     self.measured.ops += 1
             self._histogram.record(finished_s - started_s)
-            if is_write:
-                self._totals.writes += 1
-            else:
-                self._totals.reads += 1
+            self._totals.count(Outcome.OK, is_write)
             if is_stale:
                 self._totals.stale += 1
 
@@ -181,22 +178,21 @@ class Meter:
             if self.scheduled and self.scheduled.pop(pending.key) >= self.from_s:
                 self.answered += 1
             if pending.finished_at >= self.from_s:
-                _add_error(self._totals, problem)
-                self._totals.failed_writes += is_write
+                self._totals.count(_outcome_of(problem), is_write)
 
     def count_error(self, problem: StoreError | str) -> None:
         """Count an error in the summary, but not in any interval."""
-        _add_error(self.measured, problem)
+        outcome = _outcome_of(problem)
+        self.measured.rejected += outcome is Outcome.REJECTED
+        self.measured.indeterminate += outcome is Outcome.INDETERMINATE
+        self.measured.wrong += outcome is Outcome.WRONG
         samples = self.measured.samples
         message = problem if isinstance(problem, str) else problem.message
         if len(samples) < ERROR_SAMPLES and message not in samples:
             samples.append(message)
 
 
-def _add_error(counts: Measurement | Snapshot, problem: StoreError | str) -> None:
+def _outcome_of(problem: StoreError | str) -> Outcome:
     if isinstance(problem, str):
-        counts.wrong += 1
-    elif isinstance(problem, _REJECTIONS):
-        counts.rejected += 1
-    else:
-        counts.indeterminate += 1
+        return Outcome.WRONG
+    return Outcome.REJECTED if isinstance(problem, _REJECTIONS) else Outcome.INDETERMINATE

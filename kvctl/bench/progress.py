@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent import futures
 from contextlib import contextmanager
-from enum import StrEnum
+from enum import Enum, StrEnum
 from typing import Protocol
 
 import msgspec
@@ -34,6 +34,17 @@ class Phase(StrEnum):
     ENDED = "ended"
 
 
+class Outcome(Enum):
+    """The result of one request."""
+
+    OK = "ok"
+    REJECTED = "rejected"
+    INDETERMINATE = "indeterminate"
+    """The request may or may not have been applied."""
+    WRONG = "wrong"
+    """The response has failed its verification."""
+
+
 class Snapshot(msgspec.Struct):
     """The totals since the end of the warm-up."""
 
@@ -51,6 +62,19 @@ class Snapshot(msgspec.Struct):
     stale: int = 0
     waiting_ages: dict[int, int] = {}
     """The ages of the requests that are waiting now, as the buckets of a `LatencyHistogram`."""
+
+    def count(self, outcome: Outcome, is_write: bool) -> None:
+        """Add a completed request. `bench` and the dashboard's traffic both count this way."""
+        if outcome is Outcome.OK:
+            if is_write:
+                self.writes += 1
+            else:
+                self.reads += 1
+            return
+        self.rejected += outcome is Outcome.REJECTED
+        self.indeterminate += outcome is Outcome.INDETERMINATE
+        self.wrong += outcome is Outcome.WRONG
+        self.failed_writes += is_write
 
     def since(self, earlier: Snapshot) -> BenchInterval:
         """Return the figures of the interval between `earlier` and this snapshot."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 from textual.app import App
 
-from kvctl.bench.progress import Snapshot
+from kvctl.bench.progress import Outcome, Snapshot
 from kvctl.bench.publisher import LoadPublisher
 from kvctl.dashboard.actions.controller import notify_read_only
 from kvctl.dashboard.exit_report import ExitNotice
@@ -23,7 +23,7 @@ from kvctl.dashboard.model.fault_summary import lettered_sides
 from kvctl.dashboard.model.short_keys import new_traffic_prefix
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.traffic.generator import RECENT_COUNT, Tally, TrafficGenerator
-from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
+from kvctl.dashboard.traffic.meter import TrafficMeter
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     COUNTED,

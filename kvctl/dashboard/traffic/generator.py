@@ -24,9 +24,10 @@ from itertools import count
 from threading import Event
 from typing import TYPE_CHECKING
 
+from kvctl.bench.progress import Outcome
 from kvctl.client.client import stale_reads_default
 from kvctl.client.stale_reads import is_last_resort
-from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
+from kvctl.dashboard.traffic.meter import TrafficMeter
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import IndeterminateError, StoreError
 

@@ -2,21 +2,12 @@
 
 import threading
 import time
-from collections import Counter
 from collections.abc import Callable
-from enum import Enum
+
+from msgspec.structs import replace
 
 from kvctl.bench.histogram import LatencyHistogram
-from kvctl.bench.progress import Phase, Snapshot
-
-
-class Outcome(Enum):
-    """The result of one request."""
-
-    OK = "ok"
-    REJECTED = "rejected"
-    INDETERMINATE = "indeterminate"
-    """A write that may or may not have been applied."""
+from kvctl.bench.progress import Outcome, Phase, Snapshot
 
 
 class TrafficMeter:
@@ -26,7 +17,7 @@ class TrafficMeter:
         self._lock = threading.Lock()
         self._began_s = time.monotonic()
         self._ended_s: float | None = None
-        self._counts = Counter[tuple[str, Outcome]]()
+        self._totals = Snapshot()
         self._histogram = LatencyHistogram()
         self._sent_s: dict[int, float] = {}
         """The time at which each thread sent its request in flight."""
@@ -40,7 +31,7 @@ class TrafficMeter:
         with self._lock:
             now_s = time.monotonic()
             latency_s = now_s - self._sent_s.pop(thread)
-            self._counts[operation, outcome] += 1
+            self._totals.count(outcome, is_write=operation == "put")
             if outcome is Outcome.OK:
                 self._histogram.record(latency_s)
             if self._ended_s is not None:
@@ -55,18 +46,15 @@ class TrafficMeter:
     def snapshot(self) -> Snapshot:
         """Return the totals so far."""
         with self._lock:
-            now_s, counts = time.monotonic(), self._counts
+            now_s = time.monotonic()
             ended_s = None if self._sent_s else self._ended_s
             ages = LatencyHistogram()
             for sent_s in self._sent_s.values():
                 ages.record(now_s - sent_s)
-            return Snapshot(
-                Phase.MEASURING if ended_s is None else Phase.ENDED,
+            return replace(
+                self._totals,
+                phase=Phase.MEASURING if ended_s is None else Phase.ENDED,
                 elapsed_s=(ended_s or now_s) - self._began_s,
-                reads=counts["get", Outcome.OK],
-                writes=counts["put", Outcome.OK],
-                rejected=counts["get", Outcome.REJECTED] + counts["put", Outcome.REJECTED],
-                indeterminate=counts["put", Outcome.INDETERMINATE],
                 histogram=dict(self._histogram),
                 waiting_ages=dict(ages),
             )

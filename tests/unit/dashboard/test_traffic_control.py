@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from kvctl.bench.progress import Outcome
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.traffic import control, generator
 from kvctl.dashboard.traffic.control import TrafficRun, traffic_line
 from kvctl.dashboard.traffic.generator import Tally, TrafficGenerator
-from kvctl.dashboard.traffic.meter import Outcome
 from kvctl.engine.capabilities import Capability
 from kvctl.processes.client_load import ClientLoad, parse_rows
 from kvctl.processes.log_tail import read_lines
@@ -168,7 +168,12 @@ def test_the_line_has_as_many_of_the_latest_outcomes_as_fit(
     run = TrafficRun(lambda: store)
     for side in "BA":
         client = run.clients[side] = TrafficGenerator(lambda: store, run.meter, run.prefix, side)
-        client.tally = Tally(recent={"get": tuple(Outcome), "put": (Outcome.REJECTED,)})
+        client.tally = Tally(
+            recent={
+                "get": (Outcome.OK, Outcome.REJECTED, Outcome.INDETERMINATE),
+                "put": (Outcome.REJECTED,),
+            }
+        )
     line = traffic_line(run, width).plain
     assert line.removesuffix("  T stop") == expected and len(line) <= width
     assert traffic_line(run, 200).plain.endswith(f"{run.prefix}*")

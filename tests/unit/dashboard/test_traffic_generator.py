@@ -7,9 +7,10 @@ from unittest.mock import MagicMock, call
 import pytest
 from msgspec.structs import replace
 
+from kvctl.bench.progress import Outcome
 from kvctl.dashboard.traffic import generator
 from kvctl.dashboard.traffic.generator import SHARED_RETRY_TURNS, Tally, TrafficGenerator
-from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
+from kvctl.dashboard.traffic.meter import TrafficMeter
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import UnavailableError
 from tests.support import simulated_store

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvctl.bench.progress import Phase, Snapshot
+from kvctl.bench.progress import Outcome, Phase, Snapshot
 from kvctl.dashboard.traffic import meter as meter_module
-from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
+from kvctl.dashboard.traffic.meter import TrafficMeter
 
 
 class Clock:
@@ -41,6 +41,7 @@ def test_every_outcome_is_counted_but_only_successes_have_a_latency(clock: Clock
             assert meter.measure(operation, partial(clock.respond, seconds, outcome)) is outcome
     totals = meter.snapshot().since(Snapshot())
     assert (totals.reads, totals.writes, totals.rejected, totals.indeterminate) == (5, 4, 3, 6)
+    assert meter.snapshot().failed_writes == 8
     assert (totals.p50_ms, totals.max_ms) == pytest.approx((200, 500), rel=0.05)
     assert (meter.snapshot().phase, totals.elapsed_s, totals.waiting) == (Phase.MEASURING, 12, 0)
 
