@@ -188,7 +188,7 @@ class LoadPage(Page):
     def _paint_chart(self, context: RenderContext) -> None:
         chart = self.query_one("#load-chart", TextPane)
         (width, height), window, runs = chart.size, context.load_window, context.charted_runs
-        headlines = load_headlines(context, max(1, height // LINES_PER_HEADLINE))
+        headlines = load_headlines(context, max(1, height // LINES_PER_HEADLINE), width)
         chart.show(*headlines, *chart_lines(context, (width, height - len(headlines))))
         subject = f"requests from {name_clients(runs)}" if runs else "the nodes' responses"
         title = f"{subject} in the last {format_span(window.span_ms)}"

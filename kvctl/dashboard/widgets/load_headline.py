@@ -1,15 +1,17 @@
 """The lines above the load chart: any current alarm, and what the recent incidents cost.
 
-    FAILING  since 12:00:31: 321 of 900 requests failed  (killed n2)
+    FAILING  since 12:00:31 (killed n2): 321 of 900 requests failed
       963 attempts got an error from n1 (no quorum); clients can retry
-    12:00:10 for 12s: no node was running for 12s; cost unknown  (n1,n2,n3 crashed)
+    12:00:10 for 12s (n1,n2,n3 crashed): no node was running for 12s; cost unknown
     2 more since 11:58:02: 35 requests failed
 
 The sentences are those of an incident's summary. An incident with several causes has a line for
 each phase that had a cost. The worst comes first, unless requests are failing now, and the last
-line counts those for which there is no room.
+line counts those for which there is no room. A line that is too wide loses its last clauses, which
+are the least important.
 """
 
+import math
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
@@ -23,7 +25,7 @@ from kvctl.analysis.timeline.incidents import Incident
 from kvctl.dashboard.model.load_alarm import load_alarm
 from kvctl.dashboard.model.throughput_history import SPANS_MS, runs_in, samples_in, total_load
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, ELLIPSIS, PLAIN, WARN
 from kvctl.dashboard.widgets.time_axis import format_time_of_day
 from kvctl.text.plural import pluralize
 
@@ -38,7 +40,9 @@ class _Period(NamedTuple):
     name: str
 
 
-def load_headlines(context: RenderContext, lines_max: int = LINES_MAX) -> list[Text]:
+def load_headlines(
+    context: RenderContext, lines_max: int = LINES_MAX, width: float = math.inf
+) -> list[Text]:
     """Describe the alarm and the recent incidents in at least one line, and at most `lines_max`."""
     since_ms = context.load_window.end_ms - SPANS_MS[-1]
     periods = [item for incident in context.load_incidents for item in _periods(incident, since_ms)]
@@ -60,7 +64,17 @@ def load_headlines(context: RenderContext, lines_max: int = LINES_MAX) -> list[T
         color = BAD if alarm.is_severe else WARN
         text = lines.pop(0) if is_merged else Text(alarm.text, f"bold {color}")
         lines.insert(0, Text.assemble((f" {alarm.badge} ", f"bold reverse {color}"), " ", text))
+    lines = [_drop_clauses(line, width) for line in lines]
     return [*lines, *notes][:lines_max] or [_no_failures(context)]
+
+
+def _drop_clauses(line: Text, width: float) -> Text:
+    """Replace the last clauses of a line with an ellipsis until it fits. The first one stays."""
+    first = line.plain.rfind("): ")  # The cause may contain semicolons too.
+    shown, end = line, len(line)
+    while shown.cell_len > width and (end := line.plain.rfind("; ", 0, end)) > first:
+        shown = line[:end] + f" {ELLIPSIS}"
+    return shown
 
 
 def _periods(incident: Incident, since_ms: int) -> list[_Period]:
@@ -81,8 +95,8 @@ def _cost_line(period: _Period) -> Text:
     is_over = incident.is_over or impact.span.ended_ms < incident.span.ended_ms
     when = f"{began} for {impact.span.length}" if is_over else f"since {began}"
     style = f"bold {BAD}" if impact.lost_ms else PLAIN if impact.is_harmless else f"bold {WARN}"
-    cause = f"  ({name})" if name else ""
-    return Text.assemble(f"{when}: ", (impact.describe(), style), (cause, DIM))
+    cause = f" ({name})" if name else ""
+    return Text.assemble(f"{when}{cause}: ", (impact.describe(), style))
 
 
 def _count_others(impacts: Sequence[Impact]) -> Text:

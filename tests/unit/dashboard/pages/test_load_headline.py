@@ -46,10 +46,10 @@ def benchmarked() -> ScriptedLoad:
 def test_a_total_outage_costs_what_the_client_counted_also_afterward() -> None:
     load = benchmarked().operator("killed", *NAMES).clients(a={"rejected": 100}).run(28)
     assert headlines(load) == [
-        "FAILING  since TIME: 2,800 of 2,800 requests failed  (killed n1,n2,n3)"
+        "FAILING  since TIME (killed n1,n2,n3): 2,800 of 2,800 requests failed"
     ]
     load.operator("started", *NAMES).clients(a=HEALTHY).run(15, n1=SERVING)
-    past = ["TIME for 28s: 2,800 of 2,800 requests failed  (killed n1,n2,n3)"]
+    past = ["TIME for 28s (killed n1,n2,n3): 2,800 of 2,800 requests failed"]
     assert headlines(load) == headlines(load.reopened().run(2, n1=SERVING)) == past
 
 
@@ -62,8 +62,18 @@ def test_a_rise_in_latency_fits_a_narrow_screen() -> None:
     load = benchmarked().operator("paused", "n2").clients(a={"ok": 1000, "p99_ms": 413})
     load.run(4, n1=SERVING).operator("resumed", "n2").clients(a=HEALTHY).run(11, n1=SERVING)
     assert headlines(load) == [
-        "TIME for 4s: none of 4,000 requests failed; p99 rose from 3ms to 413ms  (paused n2)"
+        "TIME for 4s (paused n2): none of 4,000 requests failed; p99 rose from 3ms to 413ms"
     ]
+
+
+def test_a_narrow_line_loses_whole_clauses_from_its_end() -> None:
+    load = ScriptedLoad().run(5, n1=SERVING).operator("killed", *NAMES).run(28)
+    context = load.operator("started", *NAMES).run(11, n1=SERVING).context()
+    [whole] = load_headlines(context)
+    assert load_headlines(context, width=len(whole)) == [whole]
+    for width in (len(whole) - 1, 20):
+        [line] = load_headlines(context, width=width)
+        assert line.plain.endswith(" for 28s (killed n1,n2,n3): no node was running for 28s …")
 
 
 def test_the_most_severe_alarm_of_any_client_is_shown() -> None:
@@ -180,10 +190,10 @@ def test_rejections_are_an_alarm_only_if_nothing_succeeds() -> None:
 
 def test_a_time_without_responses_has_an_unknown_cost() -> None:
     load = ScriptedLoad().run(5, n1=SERVING).operator("killed", *NAMES).run(28)
-    outage = f"no node was running for 28s; {UNMEASURED}  (killed n1,n2,n3)"
-    assert headlines(load) == ["DOWN  no node has responded for 28s", f"since TIME: {outage}"]
+    outage = f"(killed n1,n2,n3): no node was running for 28s; {UNMEASURED}"
+    assert headlines(load) == ["DOWN  no node has responded for 28s", f"since TIME {outage}"]
     load.operator("started", *NAMES).run(11, n1=SERVING)
-    assert headlines(load) == [f"TIME for 28s: {outage}"]
+    assert headlines(load) == [f"TIME for 28s {outage}"]
 
 
 @pytest.mark.parametrize("has_standing_fault", [False, True])
