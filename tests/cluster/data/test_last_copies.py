@@ -10,6 +10,7 @@ import kvctl
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.lifecycle import unique_versions
 from kvctl.cluster.membership.manager import Members
+from kvctl.cluster.state.locked_state import lock_cluster
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
 from kvctl.engine.change_request import MembershipChange
@@ -208,7 +209,12 @@ def test_a_refusal_says_if_the_last_copies_were_never_acknowledged(
         assert all("never acknowledged" in text for text in refusals(monkeypatch, node))
         assert not run("config set w=1")
         assert not any("acknowledged" in text for text in refusals(monkeypatch, node))
-        assert not run("config set w=2", f"kill {second}")
+        assert not run("config set w=2")
+        for epoch, is_certain in ((0, False), (1, True)):  # The node may have missed a removal.
+            with lock_cluster(cluster.directory, Caller()) as state:
+                state.update_nodes([node], ring_epoch=epoch)
+            assert ("acknowledged" in refusals(monkeypatch, node)[0]) is is_certain
+        assert not run(f"kill {second}")
         with pytest.raises(kvctl.LastCopyError, match=r"some data$"):
             cluster.wipe(node)
 
