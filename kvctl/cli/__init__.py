@@ -25,6 +25,7 @@ template for a new command.
 Other modules:
 
 * `options`: options that several commands share, and their shell completions.
+* `precheck`: applies a command's rules for its arguments without running it.
 * `confirm`: the guards of commands that erase data.
 * `dry_run`: the predictions that the fault commands print with `--dry-run`.
 * `backpressure`: the notes of bulk commands that wait for the nodes to flush.

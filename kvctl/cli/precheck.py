@@ -1,7 +1,7 @@
 """Validation of a command's arguments without running it, as `kvctl run --check` needs.
 
-The rules are those of the command (see `registration`), and the client's rules for the options that
-the data commands share.
+The rules are those of the command (see `registration`), and those of the client and the engine for
+the parameters that several commands share.
 """
 
 import os
@@ -10,10 +10,11 @@ from pathlib import Path
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions
-from kvctl.cli.parameters import RawValues
-from kvctl.cli.parsing import Command, apply_rules
+from kvctl.cli.parameters import Names, RawValues
+from kvctl.cli.parsing import Command, Rule, apply_rules, rule_parameters
 from kvctl.client.operations import PUT
 from kvctl.engine.base import Engine, EngineOptions
+from kvctl.engine.node_selectors import assume_nodes
 from kvctl.engine.registry import open_engine
 from kvctl_node.config.data_centers import Quorum
 
@@ -43,8 +44,17 @@ def precheck(command: Command, given: RawValues, engine: Engine, unknown: Set[st
     for name, group in command.groups.items():
         if not unknown.isdisjoint(group.__struct_fields__):
             values.pop(name, None)
-    rules = (*command.validators, *_SHARED_RULES, *command.prechecks)
+    rules = (*command.validators, *shared_rules(command), *command.prechecks)
     apply_rules(rules, {"run": run, **values})
+
+
+def shared_rules(command: Command) -> list[Rule]:
+    """Return the rules for parameters that mean the same in every command that uses a cluster."""
+    if command.needs is None:
+        return []
+    names = set(rule_parameters(command.function))
+    rules: list[Rule] = [_check_nodes, _check_read_quorum, _check_write_quorum, _check_condition]
+    return [rule for rule in rules if names.issuperset(rule_parameters(rule))]
 
 
 def _check_read_quorum(at: DcOptions, r: Quorum | None) -> None:
@@ -59,5 +69,5 @@ def _check_condition(if_revision: int | None, if_value: bytes | None) -> None:
     PUT.validate({"if_revision": if_revision, "if_value": if_value})
 
 
-_SHARED_RULES = (_check_read_quorum, _check_write_quorum, _check_condition)
-"""Each applies to every command that has its parameters."""
+def _check_nodes(nodes: Names) -> None:
+    assume_nodes(nodes)

@@ -7,7 +7,7 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `scenario`: the file format and its validation.
 * `step`: the fields of one step.
 * `step_rules`: validation of those fields.
-* `command_rules`: validation of a step's command line by the command's own parser.
+* `command_rules`: validation of a step's command line by the command's own parser and rules.
 * `mistakes`: collects the mistakes in a file, and finds their lines.
 * `lenient_decoding`: decodes a file in spite of its wrong fields.
 * `workload_rules`: validation of the steps that start, sample and finish workloads.

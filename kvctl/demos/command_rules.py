@@ -22,11 +22,13 @@ from kvctl.paths import DEFAULT_CLUSTER, DEFAULT_ENGINE
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 
-def check_command_line(step: Step, constants: Variables, *, will_run: bool) -> None:
+def check_command_line(
+    step: Step, constants: Variables, *, will_run: bool, engine: Engine | None = None
+) -> None:
     """Raise `StoreError` if a step's command cannot do what the step expects.
 
     `constants` has the variables that are known before the run. Unless `will_run` is set, only the
-    shell operators and the names of the options are checked.
+    shell operators and the names of the options are checked. `engine` replaces the step's own.
     """
     if operator := find_shell_operator(step.run):
         raise ConfigError(
@@ -38,8 +40,8 @@ def check_command_line(step: Step, constants: Variables, *, will_run: bool) -> N
         unknown = {name: f"${name}" for name in names - constants.keys()}
         words = list(map(Variables(constants | unknown).expand, step.arguments))
         words = with_step_options(DEFAULT_CLUSTER, words)
-        engine = engine_without_cluster(step.engine or DEFAULT_ENGINE) if will_run else None
-        _parse(words, tuple(unknown.values()), engine)
+        engine = engine or engine_without_cluster(step.engine or DEFAULT_ENGINE)
+        _parse(words, tuple(unknown.values()), engine if will_run else None)
     if will_run:
         _check_ends(step)
 

@@ -175,6 +175,13 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The engines that need a cluster in addition to the main one."""
         return sorted({step.engine for step in (*self.steps, *self.finally_) if step.engine})
 
+    def constants(self) -> Variables:
+        """Return the variables that are known before the run, and that no step changes."""
+        constants = Variables({DIRECTORY: self.directory} | {key: key for key in self.keys})
+        for name in (name for step in self.steps for name in step.selectors):
+            constants.pop(name, None)
+        return constants
+
     def narrated_from(self, first_step: int) -> Scenario:
         """Return the scenario without narration or slow motion before step `first_step`."""
         earlier, later = self.steps[: first_step - 1], self.steps[first_step - 1 :]
@@ -212,9 +219,7 @@ def check_scenario_file(path: Path, *, runs_cleanup: bool) -> tuple[Scenario, Mi
     text = _read_text(path)
     mistakes = Mistakes(text)
     scenario = _parse(text, escape_unprintable(path.stem), path.parent, mistakes)
-    constants = Variables({DIRECTORY: scenario.directory} | {key: key for key in scenario.keys})
-    for name in (name for step in scenario.steps for name in step.selectors):
-        constants.pop(name, None)
+    constants = scenario.constants()
     for place, step in _steps(scenario):
         if step.run and not mistakes.has(*place, "run") and not mistakes.has(*place, "engine"):
             with mistakes.at(*place, "run"):

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kvctl.schemas.storage import StorageDocument
     from kvctl_node.config import ClusterConfig, QuorumConfig
     from kvctl_node.protocol.admin_messages import ComparisonRow
-    from kvctl_node.protocol.link_fault import LinkFault
+    from kvctl_node.protocol.link_fault import Link, LinkFault
     from kvctl_node.protocol.status import MemberBelief
 
 
@@ -292,6 +292,12 @@ class Engine(ABC):
         raise self._missing(Capability.MEMBERSHIP)
 
     # ------------------------------------------------------------------ network faults
+
+    def check_fault(self, links: Sequence[Link], options: FaultOptions) -> None:  # noqa: B027 - optional
+        """Raise `UnsupportedError` if the engine cannot apply this effect to these links.
+
+        This needs no cluster.
+        """
 
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
         """Apply a fault to the selected links or, with `HOST_FAULTS`, to clocks and disks."""

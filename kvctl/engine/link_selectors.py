@@ -70,6 +70,15 @@ class LinkSelector(msgspec.Struct, frozen=True):
             )
         return parse_links(names, selectors, dc_nodes)
 
+    def node_selectors(self) -> list[str]:
+        """Return the names and `@NAME` selectors that the patterns use."""
+        selectors = [word for group in self.words for word in group]
+        if self.kind != "link":
+            return selectors
+        links = map(_split_link, selectors)
+        ends = (end for sender, arrow, receiver in links if arrow for end in (sender, receiver))
+        return [end for end in ends if end not in ("", WILDCARD, CLIENT)]
+
     def resolve_hosts(self, names: Sequence[str], dc_nodes: NodesByDc) -> tuple[str, ...]:
         """Return the nodes whose clock or disk is selected. Raises `InvalidRequestError`."""
         if self.kind not in _HOST_KINDS:
@@ -157,10 +166,8 @@ def parse_links(
                 hint=f"use `--loss {description}` to drop that share of the messages; "
                 "`--drop` takes no value",
             )
-        both_ways = "<>" in description
-        sender, arrow, receiver = (
-            part.strip() for part in description.partition("<>" if both_ways else ">")
-        )
+        sender, arrow, receiver = _split_link(description)
+        both_ways = arrow == "<>"
         is_self_link = sender == receiver and not sender.startswith((WILDCARD, "@"))
         if not (sender and arrow and receiver) or is_self_link:
             raise InvalidRequestError(
@@ -174,6 +181,12 @@ def parse_links(
                     links.add((source, target))
                     links.update({(target, source)} if both_ways else ())
     return tuple(sorted(links))
+
+
+def _split_link(description: str) -> tuple[str, str, str]:
+    """Return a link's sender, arrow and receiver. The last two are empty if it has no arrow."""
+    sender, arrow, receiver = description.partition("<>" if "<>" in description else ">")
+    return sender.strip(), arrow, receiver.strip()
 
 
 def format_links(links: Iterable[Link]) -> list[str]:

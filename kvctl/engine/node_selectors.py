@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from kvctl.text.node_names import split_list, summarize_list
-from kvctl_node.config import ClusterConfig
+from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError
 
 DC_PREFIX = "@"
@@ -61,6 +61,24 @@ def check_names(names: Sequence[str], given: Iterable[str]) -> None:
                 hint=f"valid nodes: {summarize_list(names)}",
                 rejected=name,
             )
+
+
+def assume_nodes(selectors: Iterable[str]) -> tuple[list[str], dict[str, list[str]]]:
+    """Return the nodes and `@NAME` groups of a cluster that has everything that is selected.
+
+    Each group has two nodes, and two more are not selected. Their names are phrases, which suit an
+    error message. Raises `ConfigError` for a name that no node can have.
+    """
+    names, groups = ["any node", "another node"], {}
+    for selector in dict.fromkeys(selectors):
+        if selector.startswith(DC_PREFIX):
+            members = [selector, f"another node of {selector}"]
+            groups[selector.removeprefix(DC_PREFIX)] = members
+            names += members
+        else:
+            NodeSpec(selector).validate()
+            names.append(selector)
+    return names, groups
 
 
 def _nodes_in_group(groups: Mapping[str, Sequence[str]], name: str) -> Sequence[str]:

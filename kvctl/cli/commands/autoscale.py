@@ -7,7 +7,8 @@ import msgspec
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Between
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
+from kvctl.cluster.config.value_check import check_values
 from kvctl.cluster.lifecycle.sidecars import autoscale_document
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.engine.capabilities import Capability
@@ -57,6 +58,12 @@ def on(
     run.engine.change_settings({f"autoscale.{name}": value for name, value in given.items()})
     if not run.out.is_silent:
         status(run)
+
+
+@prechecks(on)
+def _precheck(min: int | None, max: int | None, high: int | None, low: int | None) -> None:
+    given = {"min": min, "max": max, "high": high, "low": low}
+    check_values({f"autoscale.{name}": value for name, value in given.items() if value is not None})
 
 
 @command("off", needs=Capability.AUTOSCALE)

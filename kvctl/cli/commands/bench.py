@@ -16,7 +16,7 @@ from kvctl.bench.workload import KEY_PREFIX, WorkloadOptions
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks, validates
 from kvctl.cli.target_client import connect
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
@@ -139,8 +139,6 @@ def bench(
       kvctl bench --target redis://localhost:6379    run the same load on Redis
     """
     local_store = run.engine if not target and isinstance(run.engine, LocalStore) else None
-    if run_id is not None and not cleanup:
-        raise InvalidRequestError("--run-id requires --cleanup", hint="add --cleanup")
     if cleanup:
         _clean_up(run, target, at, None if run_id is None else parse_run_id(run_id))
         return ExitCode.DONE
@@ -171,6 +169,20 @@ def bench(
         if publisher is not None and publisher.problem:
             run.out.warn(f"the dashboard lacks some of this run's figures: {publisher.problem}")
         return _print_report(run, report, what.rate, older_keys)
+
+
+@validates(bench)
+def _validate(cleanup: bool, run_id: str | None) -> None:
+    if run_id is not None and not cleanup:
+        raise InvalidRequestError("--run-id requires --cleanup", hint="add --cleanup")
+
+
+@prechecks(bench)
+def _precheck(what: BenchOptions, cleanup: bool, run_id: str | None) -> None:
+    if run_id is not None:
+        parse_run_id(run_id)
+    if not cleanup:  # The default for --in-flight depends on the store, but is never too large.
+        replace(WorkloadOptions(**asdict(what)), in_flight=what.in_flight or 1).validate()
 
 
 def _publishing(run: Invocation, target: str) -> AbstractContextManager[LoadPublisher | None]:

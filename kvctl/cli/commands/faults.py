@@ -15,14 +15,14 @@ from kvctl.cli.diagnosis import revival_commands
 from kvctl.cli.dry_run import preview_cut
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
 from kvctl.cli.render.faults import fault_columns
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.fault_text import format_effect, format_links
-from kvctl.engine.faults import FaultOptions, Injected, disk_effect
+from kvctl.engine.faults import FaultOptions, Injected, disk_effect, new_fault
 from kvctl.engine.link_selectors import LinkSelector, partition_links
-from kvctl.engine.node_selectors import expand_selectors, node_groups
+from kvctl.engine.node_selectors import assume_nodes, expand_selectors, node_groups
 from kvctl.engine.reports import DEAD, STOPPED
 from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
@@ -86,6 +86,11 @@ def partition(
             f"{summarize_list(bridges)} can still reach all groups (not listed in any group)"
         )
     _note_detection_delay(run)
+
+
+@prechecks(partition)
+def _precheck_partition(run: Invocation, groups: list[str]) -> None:
+    _precheck_fault(run, LinkSelector.parse("partition", groups), FaultOptions(drop=True))
 
 
 @command("isolate", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
@@ -223,6 +228,16 @@ def link(
     _inject(run, selector, effect.to_fault_options(for_)._replace(hidden=hidden))
 
 
+@prechecks(link)
+def _precheck_effect(effect: EffectOptions) -> None:
+    effect.to_fault_options(None)
+
+
+@prechecks(link)
+def _precheck_link(run: Invocation, links: Names, effect: EffectOptions) -> None:
+    _precheck_fault(run, LinkSelector.parse("link", [links]), effect.to_fault_options(None))
+
+
 @command("clock", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
 def clock(
     run: Invocation,
@@ -244,6 +259,11 @@ def clock(
     """
     effect = FaultOptions(skew_ms=skew_ms, for_s=for_, hidden=hidden)
     _inject(run, LinkSelector.parse("clock", [nodes]), effect)
+
+
+@prechecks(clock)
+def _precheck_skew(run: Invocation, skew_ms: Offset) -> None:
+    _precheck_fault(run, LinkSelector.parse("clock", ["n1"]), FaultOptions(skew_ms=skew_ms))
 
 
 @command("disk", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
@@ -269,6 +289,20 @@ def disk(
     """
     effect = disk_effect(full=full, delay_ms=delay_ms, for_s=for_, hidden=hidden)
     _inject(run, LinkSelector.parse("disk", [nodes]), effect)
+
+
+@prechecks(disk)
+def _precheck_disk(run: Invocation, full: bool, delay_ms: Milliseconds) -> None:
+    effect = disk_effect(full=full, delay_ms=delay_ms)
+    _precheck_fault(run, LinkSelector.parse("disk", ["n1"]), effect)
+
+
+def _precheck_fault(run: Invocation, selector: LinkSelector, options: FaultOptions) -> None:
+    """Validate a fault for a cluster that has every node, data center and zone that it names."""
+    names, groups = assume_nodes(selector.node_selectors())
+    links = selector.resolve(names, groups)
+    run.engine.check_fault(links, options)
+    new_fault(options, "f1", selector.kind, links, selector.resolve_hosts(names, groups))
 
 
 def _inject(run: Invocation, selector: LinkSelector, options: FaultOptions) -> None:

@@ -13,7 +13,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.dry_run import preview_outage
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
@@ -55,7 +55,7 @@ def start(
       kvctl start --all
     """
     with report_nodes_on_interrupt(run):
-        affected = _engine_for_selection(run, nodes, everyone).start(*nodes, wait=not no_wait)
+        affected = _engine_for_selection(run, nodes).start(*nodes, wait=not no_wait)
     _show(run, "start", affected)
 
 
@@ -70,11 +70,10 @@ def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl stop n3
       kvctl stop n3 --for 10s
     """
-    check_selection(nodes, everyone)
     if everyone and for_ is None and _has_foreground_command(run):  # This acts as `down`.
         require_name_if_ephemeral(run, "stop")
     grace_s = run.options.timeout or 10.0
-    affected = _engine_for_selection(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
+    affected = _engine_for_selection(run, nodes).stop(*nodes, for_s=for_, grace_s=grace_s)
     _show(run, "stop", affected, for_)
 
 
@@ -109,12 +108,16 @@ def restart(
       kvctl restart n1
       kvctl restart --all --rolling    restart the cluster without downtime
     """
-    if rolling and no_wait:
-        raise InvalidRequestError("--rolling and --no-wait cannot be used together")
     with report_nodes_on_interrupt(run):
-        engine = _engine_for_selection(run, nodes, everyone)
+        engine = _engine_for_selection(run, nodes)
         affected = engine.restart(*nodes, wait=not no_wait, rolling=rolling)
     _show(run, "restart", affected)
+
+
+@validates(restart)
+def _validate_restart(rolling: bool, no_wait: bool) -> None:
+    if rolling and no_wait:
+        raise InvalidRequestError("--rolling and --no-wait cannot be used together")
 
 
 @command("kill", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -136,7 +139,7 @@ def kill(
       kvctl kill n1,n2 --for 30s
       kvctl kill n1,n2 --dry-run    compare the cost with each R and W
     """
-    engine = _engine_for_selection(run, nodes, everyone)
+    engine = _engine_for_selection(run, nodes)
     if dry_run:
         preview_outage(run, select_nodes(engine.config, nodes), PAST_TENSE["kill"])
     else:
@@ -160,7 +163,7 @@ def pause(
       kvctl pause n2
       kvctl pause n2 --for 10s
     """
-    engine = _engine_for_selection(run, nodes, everyone)
+    engine = _engine_for_selection(run, nodes)
     if dry_run:
         preview_outage(run, select_nodes(engine.config, nodes), PAST_TENSE["pause"])
     else:
@@ -176,7 +179,7 @@ def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None
     Examples:
       kvctl resume n2
     """
-    _show(run, "resume", _engine_for_selection(run, nodes, everyone).resume(*nodes))
+    _show(run, "resume", _engine_for_selection(run, nodes).resume(*nodes))
 
 
 @command("wipe", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
@@ -198,9 +201,8 @@ def wipe(
     Examples:
       kvctl wipe n3
     """
-    check_selection(nodes, everyone)
     with report_nodes_on_interrupt(run):
-        engine = _engine_for_selection(run, nodes, everyone)
+        engine = _engine_for_selection(run, nodes)
         try:
             affected = engine.wipe(*nodes, wait=not no_wait, force=force)
         except LastCopyError as error:
@@ -219,23 +221,23 @@ def wipe(
     return ExitCode.DONE
 
 
-def check_selection(nodes: tuple[str, ...], select_all: bool) -> None:
+@validates(start, stop, restart, kill, pause, resume, wipe)
+def check_selection(nodes: Names, everyone: bool) -> None:
     """Raise `InvalidRequestError` unless the user gave either node names or `--all`.
 
     `Engine` methods treat an empty selection as all nodes. Requiring `--all` keeps a command from
     selecting every node by accident.
     """
-    if select_all and nodes:
+    if everyone and nodes:
         raise InvalidRequestError("--all cannot be used together with node names")
-    if not select_all and not nodes:
+    if not everyone and not nodes:
         raise InvalidRequestError(
             "no nodes specified", hint="specify one or more nodes, or use --all"
         )
 
 
-def _engine_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: bool) -> Engine:
-    """Validate the node selection and return the engine."""
-    check_selection(nodes, select_all)
+def _engine_for_selection(run: Invocation, nodes: Names) -> Engine:
+    """Return the engine, unless `all` was meant as --all."""
     if nodes == ("all",) and "all" not in run.engine.config.names:
         raise InvalidRequestError(
             "unknown node 'all'", hint="use --all to select all nodes", rejected="all"

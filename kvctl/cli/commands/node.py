@@ -10,7 +10,7 @@ from kvctl.cli.confirm import can_confirm, confirm
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import NODE_COUNT, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks, validates
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
@@ -32,7 +32,7 @@ from kvctl.terminal.output import Document, OutputFormat, Table
 from kvctl.terminal.progress import delayed_progress
 from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
-from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
@@ -163,12 +163,6 @@ def add(
       kvctl node add --dc b                  add one node in data center b
       kvctl node add --plan                  preview ownership and data movement
     """
-    if len(names) == 1 and names[0].isdecimal():
-        add = run.suggest("node add", options=["--count", names[0]])
-        raise InvalidRequestError(
-            f"invalid node name {names[0]!r}",
-            hint=Remedy("run {} to add that many nodes", add),
-        )
     members = run.engine.members()
     if not steps.plan and set(names) & set(members.config.names):
         members.resume()  # A killed command may have left a running node that is not a member.
@@ -179,6 +173,22 @@ def add(
         ),
         steps,
     )
+
+
+@validates(add)
+def _reject_count_as_name(run: Invocation, names: Names) -> None:
+    if len(names) == 1 and names[0].isdecimal():
+        add = run.suggest("node add", options=["--count", names[0]])
+        raise InvalidRequestError(
+            f"invalid node name {names[0]!r}",
+            hint=Remedy("run {} to add that many nodes", add),
+        )
+
+
+@prechecks(add)
+def _precheck_new_nodes(names: Names, capacity: float, zone: str) -> None:
+    for name in names or ["new-node"]:
+        NodeSpec(name, capacity, zone).validate()
 
 
 @command("rm", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
@@ -226,6 +236,11 @@ def replace(
     )
 
 
+@prechecks(rm, replace)
+def _precheck_force(lost: bool, force: bool) -> None:
+    decommission_request(ClusterConfig(()), [], gives_up=lost, by_force=force)
+
+
 @command("set", needs=Capability.CAPACITIES, ignore_broken_pipe=True)
 def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions) -> ExitCode:
     """Change a node's capacity and rebalance the ring.
@@ -238,6 +253,11 @@ def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions
       kvctl node set n1 --capacity 2           rebalance and wait for completion
     """
     return _run_change(run, lambda config: reweight_request(config, {node: capacity}), steps)
+
+
+@prechecks(set_)
+def _precheck_capacity(node: str, capacity: float) -> None:
+    NodeSpec(node, capacity).validate()
 
 
 @command("cancel", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)

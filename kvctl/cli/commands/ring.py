@@ -4,7 +4,7 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, Keyspace, check_mutually_exclusive
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, validates
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.explain import explain_ring
 from kvctl.cli.render.ring_comparison import show_comparison
@@ -41,7 +41,6 @@ def ring(
       kvctl ring --compare            see why kvctl does not use hash mod N
       kvctl ring -o json | jq '.owners[].share'
     """
-    check_mutually_exclusive(explain=explain, compare=compare)
     run.engine.inspect_keyspace(keyspace)
     snapshot = current_ring(run)
     if compare:
@@ -70,3 +69,8 @@ def ring(
     warn_of_unavailable_keyspaces(run)
     if explain:
         run.out.explain(explain_ring(document, n, list(describe_capacity_limits(config))))
+
+
+@validates(ring)
+def _validate(explain: bool, compare: bool) -> None:
+    check_mutually_exclusive(explain=explain, compare=compare)

@@ -10,7 +10,7 @@ import msgspec
 from msgspec.inspect import StructType, multi_type_info
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.registration import command
+from kvctl.cli.registration import command, prechecks
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.reports import ClusterSummary, DoctorFinding
 from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, reports, settings
@@ -199,3 +199,9 @@ def schema(
     run.out.result(
         SchemasDocument(names), Table(("SCHEMA",), [(schema_name,) for schema_name in names])
     )
+
+
+@prechecks(schema)
+def _precheck(name: str | None) -> None:
+    if name is not None:
+        build_schema(name)

@@ -12,6 +12,7 @@ import pytest
 from kvctl import Cluster
 from kvctl.cli.parameters import Milliseconds, Offset, Parameter, Percentage, Seconds, Ttl
 from kvctl.cli.parsing import Command, rule_parameters
+from kvctl.cli.precheck import shared_rules
 from kvctl.cli.registration import all_commands
 from kvctl.demos.command_rules import check_command_line
 from kvctl.demos.step import Step
@@ -88,11 +89,26 @@ def declared_type(command: Command, name: str) -> object:
 
 
 def test_a_rule_takes_parameters_of_its_command() -> None:
-    """A rule with any other parameter would never be applied."""
+    """A rule with any other parameter would never be applied, or get a value of another type."""
     for command in all_commands():
-        for rule in (*command.validators, *command.prechecks):
+        for rule in (*command.validators, *shared_rules(command), *command.prechecks):
             expected = {name: declared_type(command, name) for name in rule_parameters(rule)}
             assert get_annotations(rule) == {**expected, "return": None}, command.path
+
+
+def test_the_check_finds_what_a_command_rejects_before_it_needs_a_cluster(
+    kvctl: cli_run.Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    rejected, missed = 0, {}
+    for words in command_lines(25):
+        result = kvctl("-c", "absent", *words, stdin=b"")
+        if result.code == ExitCode.USAGE:
+            rejected += 1
+            if not mistake_in(words):
+                missed[join(words)] = result.stderr
+    assert missed == {}
+    assert rejected > 100
 
 
 def test_a_cluster_rejects_whatever_the_check_does(

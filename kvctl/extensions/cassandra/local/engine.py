@@ -43,7 +43,7 @@ from kvctl.extensions.cassandra.local.keyspace import (
     truncate_tables,
 )
 from kvctl.extensions.cassandra.local.membership import CassandraMembers
-from kvctl.extensions.cassandra.local.network import ProxiedNetwork
+from kvctl.extensions.cassandra.local.network import ProxiedNetwork, check_effect
 from kvctl.extensions.cassandra.local.node_config import requires_password
 from kvctl.extensions.cassandra.local.node_log import mark_killed
 from kvctl.extensions.cassandra.local.nodetool import nodetool_command
@@ -350,6 +350,9 @@ class LocalCassandraEngine(CassandraEngine):
         return CassandraMembers(self.directory, self._caller)
 
     # ------------------------------------------------------------------ network faults
+
+    def check_fault(self, links: Sequence[Link], options: FaultOptions) -> None:
+        check_effect(links, options)
 
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
         return ProxiedNetwork(self._load()).inject(links, options)

@@ -44,7 +44,7 @@ from kvctl.processes.ports import check_port
 from kvctl.text.command_hints import Remedy
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, LinkFault
+from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, Link, LinkFault
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
 
 _APPLY_TIMEOUT_S = 60.0
@@ -55,6 +55,20 @@ _SUPPORTED_OPTIONS = ("drop", "delay_ms", "jitter_ms", "reset", "for_s")
 """The fields of `FaultOptions` that the proxy implements."""
 _COUNTED_OPTIONS = (*_SUPPORTED_OPTIONS, "first", "loss")
 """The same for `--first` on client links, where the proxy can tell the statements apart."""
+
+
+def _is_counted(links: Collection[Link], options: FaultOptions) -> bool:
+    return bool(options.first) and all(CLIENT in link for link in links)
+
+
+def check_effect(links: Collection[Link], options: FaultOptions) -> None:
+    """Raise `UnsupportedError` if the proxy cannot apply this effect to these links."""
+    require_supported(
+        options,
+        _COUNTED_OPTIONS if _is_counted(links, options) else _SUPPORTED_OPTIONS,
+        "the Cassandra engine",
+        hint="use --drop or --delay; client links also support --reset and --first",
+    )
 
 
 class ProxiedNetwork:
@@ -116,13 +130,7 @@ class ProxiedNetwork:
         """Cut, delay or reset the selected links. Raises `InvalidRequestError`."""
         config = self._cluster.config
         links = selector.resolve(config.names, node_groups(config))
-        is_counted = options.first and all(CLIENT in link for link in links)
-        require_supported(
-            options,
-            _COUNTED_OPTIONS if is_counted else _SUPPORTED_OPTIONS,
-            "the Cassandra engine",
-            hint="use --drop or --delay; client links also support --reset and --first",
-        )
+        check_effect(links, options)
         self._reject_other_release()
         with self._edit() as plan:
             if len(plan.faults) >= FAULTS_MAX:
@@ -132,7 +140,7 @@ class ProxiedNetwork:
                 )
             plan.faults_made += 1
             fault = new_fault(options, f"f{plan.faults_made}", selector.kind, links)
-            if is_counted:
+            if _is_counted(links, options):
                 self._counts.start(fault, plan.faults)
             plan.faults.append(fault)
             plan.selectors[fault.id] = selector

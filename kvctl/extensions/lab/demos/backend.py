@@ -15,7 +15,7 @@ from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command
 from kvctl.cli.registry import COMMANDS
 from kvctl.demos.command_executor import CommandResult, run_on_engine
-from kvctl.demos.command_rules import rejected_name
+from kvctl.demos.command_rules import check_command_line, rejected_name
 from kvctl.demos.mistakes import Mistakes
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario, ScenarioCluster
@@ -117,7 +117,7 @@ def create_lab_runner(
 
 
 def find_unsupported(scenario: Scenario, mistakes: Mistakes) -> None:
-    """Record every reason for which `create_lab_run` or `create_lab_runner` rejects a scenario."""
+    """Record the cluster settings and the steps of a scenario that the lab cannot run."""
     if not mistakes.has("cluster"):
         with mistakes.at("cluster"):
             create_lab_run(scenario)
@@ -128,8 +128,9 @@ def find_unsupported(scenario: Scenario, mistakes: Mistakes) -> None:
             with mistakes.at(*place):
                 try:
                     _check_supported(engine, step)
+                    check_command_line(step, scenario.constants(), will_run=True, engine=engine)
                 except UnsupportedError as error:
-                    error.hint = _OMIT_LAB_HINT
+                    error.hint = error.hint or _OMIT_LAB_HINT
                     raise
 
 

@@ -48,7 +48,7 @@ from kvctl_node.protocol.admin_messages import (
     NoArguments,
     SessionsRequest,
 )
-from kvctl_node.protocol.link_fault import CLIENT, LinkFault
+from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 
 WAIT_S_MIN = 120.0
@@ -236,9 +236,8 @@ class LabEngine(Engine):
 
     # ------------------------------------------------------------ network faults
 
-    def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
-        pairs = links.resolve(self.config.names, node_groups(self.config))
-        if any(CLIENT in pair for pair in pairs):
+    def check_fault(self, links: Sequence[Link], options: FaultOptions) -> None:
+        if any(CLIENT in link for link in links):
             raise self.unsupported("faults on client links")
         hint = "use --drop or --loss 100% to drop all messages on the link"
         require_supported(options, ("drop", "loss", "messages"), self.label, hint)
@@ -246,6 +245,10 @@ class LabEngine(Engine):
             error = self.unsupported("dropping only some messages")
             error.hint = hint
             raise error
+
+    def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
+        pairs = links.resolve(self.config.names, node_groups(self.config))
+        self.check_fault(pairs, options)
         words = (f"{sender}>{receiver}" for sender, receiver in pairs)
         self._driver.step("cut", *words, options={"--kind": options.messages})
         return Injected(replace(self.faults()[-1], kind=links.kind), self.config.names, ())
