@@ -43,6 +43,7 @@ APPLIED_AT_START = frozenset(
         "limits.handoff_per_s",
         "limits.writes_told_per_s",
         "timing.gossip_interval_ms",
+        "timing.gossip_fanout",
         "timing.suspect_after_ms",
         "timing.link_dead_after_ms",
         "timing.replica_timeout_ms",

@@ -71,8 +71,8 @@ class QuorumConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     w: int = 2
     """Write quorum: the number of replica acknowledgments that a write waits for."""
     mode: str = "sloppy"
-    """`sloppy`: fallback nodes count toward R and W if too few primary replicas are available.
-    `strict`: only primary replicas count."""
+    """`sloppy`: fallback nodes count toward W, and toward R if they have the key, when too few
+    primary replicas are available. `strict`: only primary replicas count."""
 
     def validate(self) -> None:
         """Raise `ConfigError` unless R and W are between 1 and N and the mode is valid."""
@@ -259,6 +259,9 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     clock_skew_ms: int = 500
     """Maximum tolerated clock skew. A node whose clock is off by more than half of this value uses
     the time of the majority of nodes instead."""
+    gossip_fanout: int = 1
+    """The number of random live peers that each node gossips with in each round. More peers spread
+    heartbeats faster, and use more CPU."""
 
     @property
     def message_lifetime_s(self) -> float:
@@ -276,7 +279,7 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def validate(self) -> None:
         """Raise `ConfigError` if the intervals are out of range or inconsistent."""
         timers = ("gossip_interval_ms", "replica_timeout_ms", "retry_window_ms")
-        _check_minimum("timing", self, 1, *timers)
+        _check_minimum("timing", self, 1, *timers, "gossip_fanout")
         _check_maximum("timing", self, C_INT_MAX // LINK_SILENCE_FACTOR, "link_dead_after_ms")
         if self.link_dead_after_ms < 2 * self.gossip_interval_ms:
             raise ConfigError(

@@ -20,10 +20,10 @@
 `kvctl_node.consensus` decides which nodes are members.
 
 Once per `gossip_interval_ms`, a node increments its heartbeat, probes some peers, and exchanges
-digests with one peer. The response to a probe carries a new heartbeat. With up to ten members,
-every peer is probed in each round, and gossip provides a path around a broken link. Larger clusters
-probe four peers per round and rely on gossip for most updates, so an idle node runs no more turns
-with fifty members than with ten.
+digests with `gossip_fanout` random peers. The response to a probe carries a new heartbeat. With up
+to ten members, every peer is probed in each round, and gossip provides a path around a broken link.
+Larger clusters probe four peers per round and rely on gossip for most updates, so an idle node runs
+no more turns with fifty members than with ten.
 
 A killed process closes its connections, and routing skips it immediately. Every node marks it down
 `suspect_after_ms` later (4 s, plus at most a quarter of a round).

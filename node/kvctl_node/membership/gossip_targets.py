@@ -1,9 +1,9 @@
 """Selection of the peers to gossip with and to probe in each round.
 
-A node gossips with one random live peer, or with a seed if no peer is live. It sometimes also
-gossips with an unreachable peer, with a probability that grows with their number (as Cassandra's
-gossiper does). These attempts never stop, so that the two sides of a network partition find each
-other again.
+A node gossips with `timing.gossip_fanout` random live peers, or with a seed if no peer is live. It
+sometimes also gossips with an unreachable peer, with a probability that grows with their number (as
+Cassandra's gossiper does). These attempts never stop, so that the two sides of a network partition
+find each other again.
 
 Probes go round-robin through a shuffled list, as in SWIM, which guarantees that every peer is
 probed within a bounded number of rounds (Das, Gupta, Motivala, "SWIM", DSN 2002, §4.3).
@@ -24,10 +24,15 @@ SEEDS = 3
 
 
 def choose_gossip_targets(
-    live: Sequence[str], unreachable: Sequence[str], seeds: Sequence[str], rng: random.Random
+    live: Sequence[str],
+    unreachable: Sequence[str],
+    seeds: Sequence[str],
+    rng: random.Random,
+    *,
+    fanout: int,
 ) -> list[str]:
     """Choose distinct peers to gossip with. The result is empty only if there are no peers."""
-    targets = [rng.choice(live)] if live else []
+    targets = rng.sample(live, min(fanout, len(live)))
     if unreachable and rng.random() < len(unreachable) / (len(live) + 1):
         targets.append(rng.choice(unreachable))
     if not live and seeds:
