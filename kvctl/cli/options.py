@@ -93,8 +93,8 @@ Via = Annotated[
 ]
 RequestMode = Annotated[
     Mode | None,
-    "Quorum mode for this request: `sloppy` counts fallback nodes toward R and W, and `strict` "
-    "counts only primary replicas.",
+    "Quorum mode for this request: `sloppy` counts fallback nodes toward W, and toward R if they "
+    "have the key, while `strict` counts only primary replicas.",
     Capability.QUORUM_MODES,
 ]
 ReadQuorum = Annotated[

@@ -28,8 +28,8 @@ class CommonOptions(TypedDict, total=False):
     """The options of every operation.
 
     Args:
-        mode: `"sloppy"` counts fallback nodes toward the quorum, and `"strict"` counts only
-            primary replicas. Defaults to the cluster's setting.
+        mode: `"sloppy"` counts fallback nodes toward W, and toward R if they have the key.
+            `"strict"` counts only primary replicas. Defaults to the cluster's setting.
         level: Consistency level to use instead of `r` or `w`: `"local"`, `"quorum"` or
             `"each"`.
         via: Name of the node to send the request to. By default, the client chooses.

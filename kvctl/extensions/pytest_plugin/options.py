@@ -122,8 +122,8 @@ _OPTIONS: dict[str, tuple[_Kind, str, str]] = {
     "mode": (
         _MODE,
         "MODE",
-        "Quorum mode of the shared cluster. sloppy: fallback nodes count toward R and W. "
-        "strict: only primary replicas do.",
+        "Quorum mode of the shared cluster. sloppy: fallback nodes count toward W, and toward R if "
+        "they have the key. strict: only primary replicas do.",
     ),
     "start_timeout": (
         _DURATION,

@@ -238,7 +238,8 @@ def _query(config: ClusterConfig, names: Sequence[str]) -> list[Json]:
         "r": ("Read quorum: a number of replicas, or `one`, `quorum` or `all`.", quorum),
         "w": ("Write quorum: a number of replicas, or `one`, `quorum` or `all`.", quorum),
         "mode": (
-            "`sloppy` counts fallback nodes toward the quorum; `strict` only primary replicas.",
+            "`sloppy` counts fallback nodes toward W, and toward R if they have the key; `strict` "
+            "only primary replicas.",
             {**_TEXT, "enum": ["sloppy", "strict"]},
         ),
         "level": (
