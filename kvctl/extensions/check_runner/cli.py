@@ -95,8 +95,8 @@ class NewRunOptions(Struct, frozen=True):
     ] = DEFAULT_NODES
     mode: Annotated[
         Mode | None,
-        "Quorum mode: `sloppy` counts fallback nodes toward R and W, and `strict` counts only "
-        "primary replicas.",
+        "Quorum mode: `sloppy` counts fallback nodes toward W, and toward R if they have the key, "
+        "while `strict` counts only primary replicas.",
     ] = None
     r: ReadQuorum = None
     w: WriteQuorum = None
@@ -256,7 +256,7 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
             progress.show(
                 f"{snapshot.phase}, {snapshot.remaining_s:.0f} s left | "
                 f"{snapshot.operations:,} operations | "
-                f"active faults: {', '.join(snapshot.faults) or 'none'}; hits: {snapshot.hits:,} | "
+                f"{snapshot.describe_faults()} | "
                 f"violations: {count_violations()}",
                 plan.seconds - snapshot.remaining_s,
             )

@@ -63,6 +63,11 @@ class TrialProgress(NamedTuple):
     faults: Sequence[str]
     """A description of each active fault."""
     hits: int
+    """The hits of the faults that have ended. A fault reports its own only when it is healed."""
+
+    def describe_faults(self) -> str:
+        active = f"active faults: {', '.join(self.faults) or 'none'}"
+        return f"{active}; hits of ended faults: {self.hits:,}" if self.hits else active
 
 
 class Trial:
