@@ -21,23 +21,30 @@ from kvctl.cli.parsing import extract_options
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import KeyNotFoundError, show_put
 from kvctl.client import GetResult, PutResult
+from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.processes.filter_job import run_filter
 from kvctl.processes.update_lock import hold_update_lock
 from kvctl.terminal.stderr_relay import StderrRelay, can_inherit_stderr
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import JoinedHints, Remedy, command_arguments
 from kvctl_node.errors import (
     ConditionFailedError,
     Hint,
     IndeterminateError,
     InvalidRequestError,
+    UnavailableError,
     WrongTypeError,
 )
+from kvctl_node.protocol.client_messages import FailureCause
 
 ATTEMPTS_MAX = 100
 _BACKOFF_MIN_S = 0.01
 _BACKOFF_MAX_S = 0.5
+_SINGLE_REPLICA_HINT = (
+    "an update reads before it writes, so pass both `-r 1` and `-w 1` to use a single replica, "
+    "which can read a stale value and create a sibling"
+)
 
 
 class CommandFailedError(KvctlError):
@@ -149,7 +156,14 @@ def update(
             expires_ms = _current_expiry(current, read)
             return write(value, context=current.context, expires_ms=None if ttl_s else expires_ms)
 
-        result = _retry_conflicts(read, replace)
+        try:
+            result = _retry_conflicts(read, replace)
+        except UnavailableError as error:
+            is_tunable = not (at.level or key.decode().startswith(tuple(config.linearizable)))
+            is_lowest = {r, w} <= {1, "one"}
+            if via and is_tunable and not is_lowest and has_cause(error, FailureCause.NO_QUORUM):
+                error.hint = JoinedHints(error._advice, _SINGLE_REPLICA_HINT)
+            raise
     show_put(run, result, "updated", siblings_hint=_siblings_hint(result.text))
 
 

@@ -31,6 +31,17 @@ def test_the_exact_output_is_stored(kvctl, simulated, key):
     assert simulated.values(key) == [b"A\0\r\n\n"]
 
 
+@both_kinds_of_key
+def test_the_hint_on_a_minority_lowers_both_quorums_if_that_helps(kvctl, simulated, key):
+    simulated.client.put(key, "old", w=None if key == "lock" else "all")
+    simulated.nodes.isolate(["n3"])
+    simulated.nodes.run_for(6)
+    refused = kvctl("update", key, "--via", "n3", *UPPERCASE)
+    assert (refused.code, "`-r 1` and `-w 1`" in refused.stderr) == (3, key == "doc")
+    if key == "doc":
+        assert kvctl("update", key, "--via", "n3", "-r", "1", "-w", "1", *UPPERCASE).code == 0
+
+
 def test_arguments_reach_neither_a_shell_nor_the_option_parser(kvctl, simulated):
     words = ("printf", "%s ", "-c", "--help", "--", "$HOME;")
     assert kvctl("update", "--default", "", "--", "-key", "--", *words).code == 0
