@@ -1,6 +1,5 @@
 """The `key_written` events of the keys that have siblings, read from the nodes' event files."""
 
-import re
 from collections import deque
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -8,13 +7,13 @@ from pathlib import Path
 import msgspec
 
 from kvctl.analysis.keys.key_history import Write, parse_write
+from kvctl.analysis.keys.logged_writes import peek_written_key
 from kvctl.engine.event_parsing import read_event
 from kvctl.processes.log_tail import LogTail
 from kvctl_node.protocol.events import KeyWritten
 
 WRITES_PER_KEY_MAX = 256
 """The number of a node's most recent writes that are kept for each key."""
-_KEY_FIELD = re.compile(rb'"kind":"key_written".*?"key":("(?:[^"\\]|\\.)*")')
 
 
 class CoordinatorEvents:
@@ -41,8 +40,8 @@ class CoordinatorEvents:
             for key in encoded.values()
         }
         for line in self._tail.new_lines():
-            if (match := _KEY_FIELD.search(line)) and match[1] in self._lines:
-                self._lines[match[1]].append(line)
+            if (written := peek_written_key(line)) in self._lines:
+                self._lines[written].append(line)
         return {
             key: [
                 parse_write(event)

@@ -246,12 +246,25 @@ class CountDocument(Document):
     count: int
 
 
+class VersionClockDocument(Document):
+    """The vector clock of one version, as opposed to that of its key."""
+
+    dot: Dot
+    """The `[node, counter]` pair that identifies the version."""
+    version: list[Dot] | None
+    """The clock, as `[node, counter]` pairs, or null if the event log does not have it."""
+    unseen: list[tuple[str, int, int]]
+    """Writes that the clock covers but that the version had not seen, as `[node, first, last]`."""
+
+
 class ConflictDocument(Document):
     """One line of `kvctl conflicts`."""
 
     key: str
     siblings: list[VersionDocument]
     """The key's concurrent versions."""
+    clocks: list[VersionClockDocument] | UnsetType = UNSET
+    """The own clock of each sibling, except a counter or a set. Present only with `--explain`."""
 
 
 class RecordContent(Document, kw_only=True):
@@ -364,6 +377,8 @@ class WriteDocument(Document, kw_only=True):
     hinted: dict[str, str]
     """Maps each fallback node that acknowledged the write to the primary replica that it stored a
     hint for."""
+    lost: bool
+    """True if every node was read, and none has the write or a version that superseded it."""
 
 
 class ChangeDocument(Document, kw_only=True):
@@ -399,6 +414,8 @@ class StoryDocument(Document):
     key: str
     writes: list[WriteDocument]
     """The recorded writes to the key."""
+    clocks: list[VersionClockDocument]
+    """The own clock of each current version. Empty for a counter, a set or a linearizable key."""
 
 
 class LogLineDocument(Document):

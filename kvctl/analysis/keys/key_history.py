@@ -19,7 +19,15 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from kvctl.analysis.event_format import describe_events
-from kvctl.analysis.keys.write_clock import Dot, Numbering, WriteClock, clock_of_spans
+from kvctl.analysis.keys.version_clocks import COMPARED_MAX, compare_clocks
+from kvctl.analysis.keys.write_clock import (
+    Dot,
+    Numbering,
+    WriteClock,
+    clock_of_spans,
+    format_clock,
+    subtract,
+)
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
 from kvctl_node.causality.causal_context import split_actor
@@ -77,6 +85,11 @@ class Write(WriteClock, frozen=True, kw_only=True):
         return replace(self, dot=dot[:2], saw=clock.saw, unseen=clock.unseen, logged_dot=logged_dot)
 
     @property
+    def has_own_clock(self) -> bool:
+        """Whether the clock is exactly what a plain put or delete had seen."""
+        return self.how in _PLAIN_MODES and not self.is_retry
+
+    @property
     def seen_count(self) -> int:
         """The number of writes that this write had seen, including itself."""
         return sum(self.saw.values()) - sum(last - first + 1 for _, first, last in self.unseen)
@@ -86,11 +99,11 @@ class WriteEffect(NamedTuple):
     """A write and its effect on earlier versions."""
 
     write: Write
-    replaced: tuple[Dot, ...]
+    replaced: tuple[Write, ...]
     """The versions that the write had seen and therefore replaced."""
     siblings: tuple[Write, ...]
     """The concurrent writes, whose versions remain as siblings."""
-    seen: tuple[Dot, ...] = ()
+    seen: tuple[Write, ...] = ()
     """The latest writes that it had seen, even if a concurrent write had already replaced them."""
 
 
@@ -177,7 +190,13 @@ def parse_write(event: KeyWritten) -> Write:
 
 
 def trace_history(events: Iterable[NodeEvent]) -> list[WriteEffect]:
-    """Return the effect of each write in one key's events, which must be in time order.
+    """Return the effect of each write in one key's events, which must be in time order."""
+    lifetimes = map(extract_writes, split_lifetimes(events))
+    return [effect for writes in lifetimes for effect in trace_effects(writes)]
+
+
+def split_lifetimes(events: Iterable[NodeEvent]) -> list[list[KeyWritten]]:
+    """Return the writes in one key's events, in a list for each of its lifetimes.
 
     Once a delete's tombstone has been reaped, the key starts over with an empty clock.
     """
@@ -188,7 +207,7 @@ def trace_history(events: Iterable[NodeEvent]) -> list[WriteEffect]:
             current.append(event)
         elif isinstance(event, TombstoneReaped) and current and current[-1].op == "del":
             lifetimes.append([])
-    return [effect for writes in lifetimes for effect in trace_effects(extract_writes(writes))]
+    return lifetimes
 
 
 def trace_effects(writes: Sequence[Write]) -> Iterator[WriteEffect]:
@@ -200,7 +219,7 @@ def trace_effects(writes: Sequence[Write]) -> Iterator[WriteEffect]:
             current = [write]  # Nothing is known about the versions that it left in place.
             continue
         current = [item for item in current if item.dot != write.dot or write.how == "paxos"]
-        replaced = tuple(version.dot for version in current if write.has_seen(version.dot))
+        replaced = tuple(version for version in current if write.has_seen(version.dot))
         siblings = tuple(version for version in current if not write.has_seen(version.dot))
         seen = replaced or tuple(_latest_ancestors(write, writes[:index]))
         yield WriteEffect(write, replaced, siblings, seen)
@@ -218,7 +237,7 @@ def find_clock(dot: Dot, writes: Iterable[Write], actors: Mapping[str, int]) -> 
         # Without `actors`, an event's counters are reliable only if no node has several epochs.
         is_reliable = not logged.actors and len(set(nodes)) == len(nodes)
         write = logged if is_reliable else logged.renumbered(numbering)
-        if write and write.dot == dot and write.how in _PLAIN_MODES and not write.is_retry:
+        if write and write.dot == dot and write.has_own_clock:
             clocks.append(clock_of_spans(write.spans()))
     return clocks[0] if clocks and clocks.count(clocks[0]) == len(clocks) else None
 
@@ -236,7 +255,7 @@ def match_dots(writes: Iterable[Write], actors: Mapping[str, int]) -> dict[Dot, 
     return dots
 
 
-def _latest_ancestors(write: Write, earlier: Sequence[Write]) -> list[Dot]:
+def _latest_ancestors(write: Write, earlier: Sequence[Write]) -> list[Write]:
     """Return the direct ancestors of `write` among the `earlier` writes.
 
     A direct ancestor is a write that `write` had seen, and that no other ancestor had seen.
@@ -247,7 +266,7 @@ def _latest_ancestors(write: Write, earlier: Sequence[Write]) -> list[Dot]:
             later.has_seen(candidate.dot) for later in latest
         ):
             latest.append(candidate)
-    return [candidate.dot for candidate in latest]
+    return latest
 
 
 def describe_write(effect: WriteEffect) -> str:
@@ -260,7 +279,7 @@ def _paxos_facts(effect: WriteEffect) -> Iterator[str]:
     write, revision = effect.write, effect.write.dot[1]
     noun = "delete" if write.op == "del" else write.update or "write"
     yield f"{write.node} coordinated the {noun} at revision {revision} with Paxos."
-    for _, earlier in effect.replaced:
+    for _, earlier in (other.dot for other in effect.replaced):
         if earlier != revision:  # A retry can report the same write again.
             yield f"Revision {revision} supersedes revision {earlier}."
     yield f"{join_with_and(write.acked)} accepted the {noun}, which made a majority."
@@ -295,6 +314,8 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
     retry = "a retry of " if write.is_retry else ""
     yield f"{write.node} coordinated {retry}{noun} {format_dot(write.dot)}."
     yield from _renumbering_facts(write)
+    if write.has_own_clock:
+        yield f"Its clock is {format_clock(write)}."
     if write.is_retry:
         yield "The first attempt and its causal context are not in the event log."
     elif effect.replaced:
@@ -307,6 +328,8 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
         yield f"{subject} had seen earlier writes that are not in the event log."
     elif not effect.siblings:
         yield f"{subject} had not seen any earlier version."
+    # A version is replaced by its dot, even if the writer's context lacked what it had seen.
+    yield from _comparisons(write, [other for other in effect.seen if not subtract(other, write)])
     if siblings := [other for other in effect.siblings if other.how != "update"]:
         kept = "both" if len(siblings) == 1 else f"all {len(siblings) + 1}"
         unseen = " or ".join(format_dot(other.dot) for other in siblings)
@@ -315,12 +338,20 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
             # After the write, the coordinator did not hold all of these versions.
             condition = " once they meet, unless a version has expired or is lost"
         yield f"{subject} had not seen {unseen}, so {kept} are kept as siblings{condition}."
+        yield from _comparisons(write, siblings)
         yield from _explain_concurrency(write, siblings)
     for other in effect.siblings:
         if other.how == "update":
             outcome = _concurrent_outcome(write, other)
             yield f"{subject} had not seen update {format_dot(other.dot)}; {outcome}."
     yield from _acknowledgment_facts(write, noun)
+
+
+def _comparisons(write: Write, others: Sequence[Write]) -> Iterator[str]:
+    """Compare the clock of a write with those of the latest few of `others`."""
+    for other in others[-COMPARED_MAX:]:
+        if write.has_own_clock and other.has_own_clock:
+            yield compare_clocks(write, other)
 
 
 def _renumbering_facts(write: Write) -> Iterator[str]:
@@ -396,5 +427,5 @@ def history_entries(events: Sequence[NodeEvent]) -> list[tuple[int, str]]:
     return list(heapq.merge(writes, others, key=lambda entry: entry[0]))
 
 
-def _format_dots(dots: Sequence[Dot]) -> str:
-    return join_with_and([format_dot(dot) for dot in dots])
+def _format_dots(writes: Sequence[Write]) -> str:
+    return join_with_and([format_dot(write.dot) for write in writes])

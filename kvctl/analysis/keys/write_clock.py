@@ -69,13 +69,25 @@ def intersect(one: WriteClock, other: WriteClock) -> WriteClock:
     )
 
 
+def subtract(one: WriteClock, other: WriteClock) -> list[Span]:
+    """Return the writes that only the first clock includes."""
+    beyond = [(node, other.saw.get(node, 0) + 1, highest) for node, highest in one.saw.items()]
+    lacking = clock_of_spans([*other.unseen, *(span for span in beyond if span[1] <= span[2])])
+    return list(intersect(one, lacking).spans())
+
+
+def format_spans(spans: Iterable[Span]) -> str:
+    """Format writes as `n1:1..2, n2:1`."""
+    return ", ".join(
+        f"{node}:{first}..{last}" if last > first else f"{node}:{first}"
+        for node, first, last in spans
+    )
+
+
 def format_clock(clock: WriteClock, separator: str = ", ") -> str:
     """Format a clock as `{n1:3, n2:1}`, followed by any gaps, as in `except n1:1..2`."""
     nodes = sorted(clock.saw, key=natural_order)
-    gaps = ", ".join(
-        f"{node}:{first}..{last}" if last > first else f"{node}:{first}"
-        for node, first, last in clock.unseen
-    )
+    gaps = format_spans(clock.unseen)
     entries = separator.join(f"{node}:{clock.saw[node]}" for node in nodes)
     vector = "{" + entries + "}"
     return f"{vector} except {gaps}" if gaps else vector
@@ -93,6 +105,13 @@ class Numbering:
             before = totals.get(node, 0)
             totals[node] = before + actors[actor]
             self._spans[actor] = (node, before + 1, totals[node])
+
+    def unfold(self, dot: Dot) -> tuple[str, int] | None:
+        """Return the actor and the counter behind a displayed dot, or None if it has no actor."""
+        for actor, (node, low, high) in self._spans.items():
+            if node == dot[0] and low <= dot[1] <= high:
+                return actor, dot[1] - low + 1
+        return None
 
     def convert(self, spans: Iterable[Span], source: Numbering) -> Iterator[Span]:
         """Yield spans of `source` in this numbering, omitting the writes that it does not cover."""

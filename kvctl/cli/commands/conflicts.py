@@ -1,7 +1,13 @@
 """`kvctl conflicts`: list the keys that have siblings."""
 
 from contextlib import closing
+from functools import cached_property
+from typing import Any
 
+from kvctl.analysis.keys.key_conflict import find_version_clocks
+from kvctl.analysis.keys.key_history import parse_write
+from kvctl.analysis.keys.logged_writes import LoggedWrites
+from kvctl.analysis.keys.version_clocks import VersionClocks, clock_documents
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Explain, Limit, Prefix, Via
 from kvctl.cli.registration import command
@@ -39,12 +45,12 @@ def conflicts(
 
     Examples:
       kvctl conflicts
-      kvctl conflicts --explain    show the writes that caused the siblings
+      kvctl conflicts --explain    compare the siblings' own vector clocks
       kvctl conflicts --partial    list what is reachable during an outage
       kvctl conflicts cart: -o jsonl | jq -r .key
     """
-    dots_by_key: dict[str, list[str]] = {}
-    count = 0
+    first: list[GetResult] = []
+    count, clocks = 0, _ClockFinder(run)
     with (
         run.connect(at) as client,
         reporting_gaps(run, partial=partial) as gaps,
@@ -55,24 +61,41 @@ def conflicts(
             if next(keys, None) is None:
                 run.reject_pattern("conflicts", prefix)
         for result in client.scan(prefix, conflicts_only=True, limit=limit, via=via, gaps=gaps):
-            siblings = result.siblings
             count += 1
             if count <= EXPLAINED_MAX:
-                dots_by_key[result.text] = [format_dot(sibling.dot) for sibling in siblings]
-            listing.add(result)
+                first.append(result)
+            listing.add(result, clocks.of(result) if explain and run.out.is_json else None)
     run.out.end_items()
     run.out.note_truncated()
     if explain:
-        run.out.explain(explain_siblings(dots_by_key, count - len(dots_by_key)))
-    elif dots_by_key:
-        run.out.note_if_table(
-            f"{describe_dot(next(iter(dots_by_key.values()))[0])}; add --explain for details"
-        )
+        explained = {
+            result.text: ([sibling.dot for sibling in result.siblings], clocks.of(result))
+            for result in first
+        }
+        run.out.explain(explain_siblings(explained, count - len(first)))
+    elif first:
+        dot = format_dot(first[0].siblings[0].dot)
+        run.out.note_if_table(f"{describe_dot(dot)}; add --explain for details")
     else:
         matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
         run.out.note_if_table(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
     if not count and prefix in (b"list", b"ls", b"show", b"all"):
         run.out.note(f"hint: {prefix.decode()!r} is a key prefix here; omit it to match all keys")
+
+
+class _ClockFinder:
+    """The siblings' own clocks. The event logs are read once, for the first key."""
+
+    def __init__(self, run: Invocation) -> None:
+        self._run = run
+
+    @cached_property
+    def _logged(self) -> LoggedWrites:
+        return LoggedWrites(self._run.engine.events())
+
+    def of(self, result: GetResult) -> VersionClocks:
+        writes = list(map(parse_write, self._logged.of(result.text)))
+        return find_version_clocks(result, writes, self._run.engine.config.cluster_id)
 
 
 class _ConflictListing:
@@ -82,7 +105,7 @@ class _ConflictListing:
         self._out = out
         self._rows: list[tuple[str, str, str]] = []
 
-    def add(self, result: GetResult) -> None:
+    def add(self, result: GetResult, clocks: VersionClocks | None) -> None:
         out, key, siblings = self._out, escape_line(result.key), result.siblings
         versions = [(format_dot(sibling.dot), format_sibling(out, sibling)) for sibling in siblings]
         if out.format is OutputFormat.TABLE:
@@ -90,10 +113,13 @@ class _ConflictListing:
             if len(self._rows) >= TABLE_ROWS_MAX:
                 self.close()
             return
-        out.item(
-            {"key": result.text, "siblings": [sibling.to_json() for sibling in siblings]},
-            "\t".join([key, *(f"{dot}={value}" for dot, value in versions)]),
-        )
+        document: dict[str, Any] = {
+            "key": result.text,
+            "siblings": [sibling.to_json() for sibling in siblings],
+        }
+        if clocks is not None:
+            document["clocks"] = clock_documents(clocks)
+        out.item(document, "\t".join([key, *(f"{dot}={value}" for dot, value in versions)]))
 
     def close(self) -> None:
         """Print the buffered rows."""

@@ -2,15 +2,25 @@
 
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 from kvctl.analysis.diagrams.space_time import format_local_time, spans_days, timeline_text
 from kvctl.analysis.event_format import format_fields
 from kvctl.analysis.keys.copy_table import concurrent_dots, describe_comparison, describe_rebuild
-from kvctl.analysis.keys.key_history import WriteEffect, match_dots, trace_history
+from kvctl.analysis.keys.key_conflict import find_version_clocks
+from kvctl.analysis.keys.key_history import (
+    Write,
+    WriteEffect,
+    match_dots,
+    parse_write,
+    split_lifetimes,
+    trace_history,
+)
 from kvctl.analysis.keys.key_log import KeyLog
+from kvctl.analysis.keys.lost_writes import DataLosses, describe_loss, is_lost
 from kvctl.analysis.keys.stored_records import format_dots
 from kvctl.analysis.keys.typed_values import explain_parts
+from kvctl.analysis.keys.version_clocks import VersionClocks, clock_documents, describe_versions
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import describe_dot, format_sibling
@@ -22,6 +32,7 @@ from kvctl.client.stale_reads import describe_staleness, is_last_resort
 from kvctl.cluster.config.quorum_overlap import reads_fall_back
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import KeyCopies, display_dot
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
@@ -38,6 +49,16 @@ from kvctl_node.protocol.events import ClockTruncated, KeyWritten, NodeEvent
 _HIDDEN_FIELDS = ("key", "keys", "actors")
 
 
+class _State(NamedTuple):
+    """What the nodes hold of a key that is not linearizable, and what the logs add to that."""
+
+    copies: KeyCopies
+    merged: GetResult
+    """What a read of every copy would return."""
+    clocks: VersionClocks
+    lost: Sequence[Write]
+
+
 @command("why", needs=Capability.KEY_HISTORY)
 def why(
     run: Invocation,
@@ -47,11 +68,11 @@ def why(
 ) -> ExitCode:
     """Explain the write history of a key.
 
-    Shows which node coordinated each write, which versions the write had seen, how siblings were
-    created and resolved, and when hints were stored and delivered. For a linearizable key, it shows
-    each revision, and for a counter or a set, each update. It ends with the key's current state
-    and any stale replicas, which it reads as `kvctl inspect` does. A linearizable key is read from
-    a quorum instead.
+    Shows which node coordinated each write, the write's own vector clock, how siblings were created
+    and resolved, and when hints were stored and delivered. For a linearizable key, it shows each
+    revision, and for a counter or a set, each update. It ends with the key's current state, any
+    stale replicas and any acknowledged write that is lost, for which it reads the nodes as
+    `kvctl inspect` does. A linearizable key is read from a quorum instead.
 
     Under heavy load, nodes record only a sample of the writes, and they delete old events. The
     event for a batch of hints or repairs names only some of its keys. A note says when the history
@@ -64,17 +85,23 @@ def why(
     directory, config = run.builtin().open()
     check_key(key, config.limits.key_bytes_max)
     text, names = key.decode(), logged_nodes(directory)
-    log = KeyLog(text)
+    log, losses = KeyLog(text), DataLosses(read_events(directory, [OPERATOR]))
     for event in read_events(directory, names):
         log.add(event)
+        losses.add(event)
     events, history = log.events, trace_history(log.events)
+    is_linearizable = text.startswith(tuple(config.linearizable))
+    state = None if is_linearizable else _read_state(run, key, events, losses)
+    now = _describe_state(run, state, history) if state else _describe_linearizable_key(run, key)
     if run.out.is_json:
-        run.out.json_line(StoryDocument(text, [_write_document(entry) for entry in history]))
+        clocks, lost = (state.clocks, state.lost) if state else ({}, ())
+        writes = [_write_document(entry, lost) for entry in history]
+        run.out.json_line(StoryDocument(text, writes, clock_documents(clocks)))
     elif diagram:
         _print_timeline(run, log, history, names)
-        _print_entry(run, "now", _describe_current_state(run, key, history))
+        _print_entry(run, "now", now)
     else:
-        _print_history(run, key, log, history)
+        _print_history(run, log, history, now)
     if not events:
         run.out.note("no events found for this key")
     for cause in log.notes():
@@ -90,7 +117,19 @@ def why(
     return ExitCode.DONE if events else ExitCode.NO
 
 
-def _write_document(entry: WriteEffect) -> WriteDocument:
+def _read_state(
+    run: Invocation, key: bytes, events: Sequence[NodeEvent], losses: DataLosses
+) -> _State:
+    copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
+    cluster_id, logged = run.engine.config.cluster_id, split_lifetimes(events)[-1]
+    visible = encode_object(without_expired(copies.merged, copies.now_ms))
+    merged = GetResult(key, visible, cluster_id=cluster_id)
+    clocks = find_version_clocks(merged, list(map(parse_write, logged)), cluster_id)
+    lost = [item.write for item in losses.endangered(logged) if is_lost(item.write, copies)]
+    return _State(copies, merged, clocks, lost)
+
+
+def _write_document(entry: WriteEffect, lost: Sequence[Write]) -> WriteDocument:
     write = entry.write
     return WriteDocument(
         at=write.at_ms,
@@ -100,20 +139,23 @@ def _write_document(entry: WriteEffect) -> WriteDocument:
         dot=write.dot,
         version=sorted(write.saw.items()),
         unseen=list(write.unseen),
-        replaced=list(entry.replaced),
+        replaced=[other.dot for other in entry.replaced],
         beside=[other.dot for other in entry.siblings],
         acked=list(write.acked),
         hinted=dict(write.hinted),
+        lost=write in lost,
     )
 
 
-def _print_history(run: Invocation, key: bytes, log: KeyLog, history: list[WriteEffect]) -> None:
+def _print_history(
+    run: Invocation, log: KeyLog, history: list[WriteEffect], current_state: Iterable[str]
+) -> None:
     entries, now_ms = log.entries(), int(time.time() * 1000)
     with_date = spans_days(now_ms, *(at_ms for at_ms, _ in entries))
     for at_ms, text in entries:
         _print_entry(run, format_local_time(at_ms, with_date=with_date), text.split("\n"))
     now = "now".ljust(len(format_local_time(now_ms, with_date=with_date)))
-    _print_entry(run, now, _describe_current_state(run, key, history))
+    _print_entry(run, now, current_state)
     if history and history[-1].write.how not in ("paxos", "update"):
         last = format_dot(history[-1].write.dot)
         run.out.note_if_table(f"{describe_dot(last)}; see `kvctl help vector clock`")
@@ -125,22 +167,16 @@ def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
         run.out.wrapped_line(f"{'' if index else when:<{len(when)}}  {fact}")
 
 
-def _describe_current_state(
-    run: Invocation, key: bytes, history: list[WriteEffect]
-) -> Iterator[str]:
+def _describe_state(run: Invocation, state: _State, history: list[WriteEffect]) -> Iterator[str]:
     """Describe the merge of all copies of the key, and the nodes that differ from it."""
-    if key.decode().startswith(tuple(run.engine.config.linearizable)):
-        yield from _describe_linearizable_key(run, key)
-        return
-    copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
+    copies, result = state.copies, state.merged
     nodes = copies.document.nodes.values()
-    visible = encode_object(without_expired(copies.merged, copies.now_ms))
-    result = GetResult(key, visible, cluster_id=run.engine.config.cluster_id)
     if result.found:
         is_met = copies.document.verdict == "siblings"
-        yield from _describe_versions(run, result, "siblings" if is_met else "concurrent versions")
+        yield from _describe_values(run, result, "siblings" if is_met else "concurrent versions")
         if copies.document.verdict == "concurrent":
             yield "No node that was read holds them all; they become siblings when they meet."
+        yield from describe_versions(state.clocks)
         yield from _describe_renumbering(copies, history)
     elif stored_object(result).siblings:
         yield "The key was deleted; the newest version that was found is a tombstone."
@@ -148,11 +184,12 @@ def _describe_current_state(
         yield "The newest data that was found has expired."
     elif checked := sort_names(copy.node for copy in nodes if copy.result == "no copy"):
         yield f"The key was not found on {join_with_and(checked)}."
+    yield from describe_loss(state.lost)
     if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
         yield f"This includes the files of {join_with_and(offline)}, which reads cannot reach now."
     yield from _describe_lagging_copies(copies)
     if reads_fall_back(run.engine.config):
-        yield from _describe_last_resort(run, key)
+        yield from _describe_last_resort(run, result.key)
 
 
 def _describe_lagging_copies(copies: KeyCopies) -> Iterator[str]:
@@ -214,12 +251,12 @@ def _describe_linearizable_key(run: Invocation, key: bytes) -> Iterator[str]:
         yield f"The key cannot be read: {error.message}"
         return
     if result.found:
-        yield from _describe_versions(run, result, "concurrent versions")
+        yield from _describe_values(run, result, "concurrent versions")
     else:
         yield "The key has no value: it was deleted, has expired or was never written."
 
 
-def _describe_versions(run: Invocation, result: GetResult, plural: str) -> Iterator[str]:
+def _describe_values(run: Invocation, result: GetResult, plural: str) -> Iterator[str]:
     """Describe the versions of a key. `plural` is the name for several of them."""
     versions = [
         f"{format_dot(sibling.dot)} = {format_sibling(run.out, sibling)}"

@@ -12,10 +12,13 @@ from kvctl.analysis.diagrams.range_strip import (
     RangeStrip,
     plain_lines,
 )
+from kvctl.analysis.keys.version_clocks import VersionClocks, describe_versions
+from kvctl.analysis.keys.write_clock import Dot
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
@@ -294,11 +297,13 @@ def group_suspicions(document: GossipDocument) -> dict[tuple[str, tuple[str, ...
     return groups
 
 
-def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator[str]:
+def explain_siblings(
+    conflicts: Mapping[str, tuple[Sequence[Dot], VersionClocks]], others: int
+) -> Iterator[str]:
     """Explain siblings and identify the writes that created them.
 
-    `dots` has the version identifiers of the first few keys, and `others` is the number of
-    additional keys with siblings.
+    `conflicts` has the siblings of the first few keys and their own clocks, and `others` is the
+    number of additional keys with siblings.
     """
     yield "Siblings are concurrent versions of a key: each was written without seeing the others."
     yield (
@@ -307,14 +312,17 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
     )
     yield "The store keeps all siblings and never picks a winner."
     yield "A version is identified by its coordinator and a counter, such as n1:3."
-    for key, versions in dots.items():
+    yield "Its vector clock covers the version itself and the writes that it had seen."
+    for key, (dots, clocks) in conflicts.items():
+        versions = list(map(format_dot, dots))
         conflict = f"Key {key} has concurrent versions {join_with_and(versions)}"
         why = Remedy("run {} to see their history", command_arguments("why", [key]), lead=conflict)
         yield f"{why}."
+        yield from (f"  {fact}" for fact in describe_versions(clocks))
     if others:
         keys = pluralize(others, "other key")
         yield f"{keys} listed above also acquired siblings in one of these ways."
-    if dots:
+    if conflicts:
         yield "Run `kvctl resolve KEY` to resolve the siblings of a key."
         yield "`kvctl put` also replaces all the siblings that it can read."
     else:

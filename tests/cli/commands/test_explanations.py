@@ -217,9 +217,10 @@ def test_dots_and_ring_shares_are_described() -> None:
 
 
 def test_siblings_are_listed_with_the_why_and_resolve_commands() -> None:
-    *_, description, more, resolve_hint, _ = explain_siblings(
-        {"my cart": ["n1:3", "n2:1", "n3:1"]}, 4
+    *_, description, clock, more, resolve_hint, _ = explain_siblings(
+        {"my cart": ([("n1", 3), ("n2", 1), ("n3", 1)], {("n1", 3): None})}, 4
     )
+    assert clock.startswith("  The clock of n1:3 is unknown")
     assert more.startswith("4 other keys listed above")
     assert (
         "concurrent versions n1:3, n2:1 and n3:1" in description and "why 'my cart'" in description

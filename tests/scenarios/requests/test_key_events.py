@@ -42,7 +42,7 @@ def test_events_explain_siblings_from_blind_writes() -> None:
     cluster.put("n3", "k", "both")
     first, second, last = trace_effects(extract_writes(key_events(cluster, "k")))
     assert not first.siblings and second.siblings == (first.write,)
-    assert set(last.replaced) == {first.write.dot, second.write.dot}
+    assert last.replaced == (first.write, second.write)
     assert "both are kept as siblings" in describe_write(second)
     assert "siblings_settled" in {event.kind for event in key_events(cluster, "k")}
 
@@ -105,6 +105,6 @@ def test_indeterminate_write_appears_in_key_history() -> None:
     cluster.tap = lambda sender, receiver, message: receiver != "n1"
     assert failure_kind(cluster.put("n1", "k", "two", w=2)) == FailureKind.INDETERMINATE
     first, second = trace_effects(extract_writes(key_events(cluster, "k")))
-    assert second.replaced == (first.write.dot,)
+    assert second.replaced == (first.write,)
     assert "outcome is unknown" in describe_write(second)
     assert "outcome is unknown" not in describe_write(first)

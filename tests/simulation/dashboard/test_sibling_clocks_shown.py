@@ -25,7 +25,7 @@ from kvctl.dashboard.model.sibling_clocks import (
 from kvctl_node.causality.causal_context import Dot, fold_dot
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_context
-from kvctl_node.protocol.client_messages import GetDone, PutKind
+from kvctl_node.protocol.client_messages import GetDone, PutDone, PutKind
 from kvctl_node.protocol.events import NodeEvent
 from tests.support.events import typed_event
 from tests.support.observed_cluster import ObservedCluster
@@ -53,6 +53,7 @@ class RecordedRun:
         self.cluster = ObservedCluster(5, r=1, w=1, mode="sloppy", seed=seed)
         self.seen: dict[bytes, set[bytes]] = {}
         self.dots: dict[bytes, Dot] = {}
+        self.acknowledged: set[bytes] = set()
         self.reads: list[StoredObject] = []
         self.checked: Counter[str] = Counter()
 
@@ -81,8 +82,8 @@ class RecordedRun:
         cluster.hosts[name].storage.full = fault == "full"
         cluster.run_for(2.0)
 
-    def write(self, value: str) -> None:
-        cluster, via = self.cluster, self.rng.choice(self.cluster.running())
+    def write(self, value: str, via: str = "") -> None:
+        cluster, via = self.cluster, via or self.rng.choice(self.cluster.running())
         if isinstance(reply := cluster.get(via, KEY), GetDone) and reply.content:
             self.reads.append(decode_object(reply.content))
         records = self.records()
@@ -99,7 +100,8 @@ class RecordedRun:
             token = encode_token(context, cluster_id=cluster.config.cluster_id, key=KEY.encode())
         values = {sibling.value for sibling in read.siblings} if read else set()
         self.seen[value.encode()] = values.union(*(self.seen[other] for other in values))
-        cluster.put(via, KEY, value, kind=kind, context=token)
+        if isinstance(cluster.put(via, KEY, value, kind=kind, context=token), PutDone):
+            self.acknowledged.add(value.encode())
         cluster.run_for(0.05)
         for content in self.records().values():
             self.dots |= {item.value: item.dot for item in decode_object(content).siblings}

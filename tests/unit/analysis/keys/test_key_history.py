@@ -32,7 +32,8 @@ def test_writes_are_ordered_causally_regardless_of_timestamps() -> None:
         [("n3", 1)],
         [],
     ]
-    assert [set(effect.replaced) for effect in effects] == [set(), set(), {("n1", 1), ("n3", 1)}]
+    assert [len(effect.replaced) for effect in effects] == [0, 0, 2]
+    assert {write.dot for write in effects[-1].replaced} == {("n1", 1), ("n3", 1)}
 
 
 def test_description_covers_context_siblings_and_replicas() -> None:
@@ -61,7 +62,8 @@ def test_concurrent_writes_both_report_their_common_ancestor() -> None:
 def test_blind_put_does_not_replace_an_earlier_write_on_the_same_node() -> None:
     blind = write_event("n1", 1000, 2, version=[["n1", 2]], unseen=[["n1", 1, 1]], how="blind")
     _, second = map(describe_write, trace_effects(extract_writes([FIRST, blind])))
-    _, unseen, cause, _ = second.splitlines()
+    _, clock, unseen, cause, _ = second.splitlines()
+    assert clock == "Its clock is {n1:2} except n1:1."
     assert unseen == "Write n1:2 had not seen n1:1, so both are kept as siblings."
     assert cause.startswith("The client used --blind")
 
