@@ -126,6 +126,7 @@ class LoadPublisher:
             rejected=interval.rejected,
             unknown=interval.indeterminate,
             wrong=interval.wrong,
+            p50_ms=interval.p50_ms,
             p99_ms=interval.p99_ms,
             oldest_waiting_ms=interval.oldest_waiting_ms,
             reads=Outcomes(interval.reads, interval.errors - failed_writes),

@@ -2,7 +2,7 @@
 
     {"type": "clients", "at_ms": 1763878461000, "duration_ms": 1000, "run": "3fa2c1d0",
      "source": "bench", "is_workload": true, "ok": 212, "rejected": 88, "p99_ms": 9.4,
-     "reads": [150, 0], "writes": [62, 88], "stale": 0}
+     "reads": [150, 0], "writes": [62, 88], "stale": 0, "p50_ms": 1.2}
 
 Each generator appends a row per second, from any process, and the dashboard follows the file.
 Writers take no lock, so one that is suspended cannot block the others. Two of them may rotate the
@@ -61,10 +61,11 @@ class ClientLoad(msgspec.Struct, frozen=True, tag="clients", omit_defaults=True)
     p99_ms: _Milliseconds | None = None
     oldest_waiting_ms: _Milliseconds | None = None
     reads: Outcomes | None = None
-    """None if the row does not record it, and likewise for the next two fields."""
+    """None if the row does not record it, and likewise for the remaining fields."""
     writes: Outcomes | None = None
     stale: _Count | None = None
     """The number of successful responses that were stale, which the quorums permitted."""
+    p50_ms: _Milliseconds | None = None
 
 
 def append_row(path: Path, row: ClientLoad) -> None:

@@ -59,6 +59,10 @@ class CostDocument(Document):
     null if the clients had not been running."""
     peak_p99_ms: float | None
     """The highest p99 latency of any second, or null if no request succeeded."""
+    usual_p50_ms: float | None
+    """Like `usual_p99_ms`, for each second's median latency. Also null if the log does not say."""
+    peak_p50_ms: float | None
+    """Like `peak_p99_ms`, for each second's median latency. Also null if the log does not say."""
     unmeasured_ms: int
     """How much of the time no client reported on. The other figures cover only the rest."""
     no_read_ms: int | None
@@ -71,20 +75,33 @@ class CostDocument(Document):
 
 
 class PhaseDocument(Document):
-    """A part of an incident during which the same causes were in force."""
+    """A part of an incident during which the same causes were in effect."""
 
     at: int
     """Unix time in milliseconds at which the phase began."""
     until: int
     """Unix time in milliseconds at which it ended, or its end so far."""
     causes: tuple[int, ...]
-    """The causes in force, as indexes into the incident's `causes`."""
+    """The causes in effect, as indexes into the incident's `causes`. An effect can outlast its
+    cause's `until`, as while a node starts."""
     cost: CostDocument | None
     """The cost to the clients, or null if no client was measured."""
     marked_down_ms: dict[str, int]
     """For how long a running peer had each node marked down. Other nodes are omitted."""
     all_down_ms: int
     """For how long every node was stopped, dead or paused."""
+
+
+class LostWriteDocument(Document):
+    """An acknowledged write that no node has, and that nothing has superseded."""
+
+    key: str
+    at: int
+    """Unix time of the write in milliseconds."""
+    dot: tuple[str, int]
+    """The `[node, counter]` pair that identifies the write in `kvctl why`."""
+    acked: tuple[str, ...]
+    """The nodes that acknowledged the write, all of which lost data afterward."""
 
 
 class IncidentDocument(Document):
@@ -115,6 +132,8 @@ class IncidentDocument(Document):
     hints_delivered: int
     """The number of hints that were delivered during the incident, except those that replaced
     redirected hints."""
+    lost_writes: tuple[LostWriteDocument, ...]
+    """The writes that are proven to have been lost in the incident, oldest first."""
     in_force: tuple[str, ...]
     """A description of each thing that the incident has left, such as a fault or siblings."""
     lines: tuple[str, ...]

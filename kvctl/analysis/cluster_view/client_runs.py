@@ -49,6 +49,7 @@ def _extend_run(run: ClientRun, row: ClientLoad) -> ClientRun:
             row.at_ms,
             RequestCounts(ok=row.ok, rejected=row.rejected, unknown=row.unknown),
             wrong=row.wrong,
+            p50_ms=row.p50_ms,
             p99_ms=row.p99_ms,
             oldest_waiting_ms=round(row.oldest_waiting_ms or 0),
             reads=row.reads,

@@ -109,9 +109,10 @@ class LoadSample(msgspec.Struct, frozen=True):
     """The measured percentile, which takes the place of the histogram in `counts`."""
     oldest_waiting_ms: int = 0
     reads: Outcomes | None = None
-    """None if the client did not record it, and likewise for the next two fields."""
+    """None if the client did not record it, and likewise for the remaining fields."""
     writes: Outcomes | None = None
     stale: int | None = None
+    p50_ms: float | None = None
 
     @classmethod
     def total(cls, span: Span, samples: Sequence[LoadSample]) -> LoadSample:

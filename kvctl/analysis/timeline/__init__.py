@@ -7,6 +7,7 @@
 * `roster`: the members at an earlier time.
 * `suspicions`, `hint_queues` and `transfers`: what keeps a cluster from having recovered.
 * `signs`: the causes, the symptoms and the recovery on one time axis.
+* `effects`: how long each cause affected requests, which is longer than it was in force.
 * `incidents` and `phases`: divide the history into incidents, and an incident into phases.
 * `incident_detection`, `incident_cost` and `incident_recovery`: the facts about one incident.
 * `impact`: the cost and the outages of an incident and of its phases.

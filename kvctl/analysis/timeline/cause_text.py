@@ -1,6 +1,7 @@
 """The names of causes, and of the phases that they make. The caller must escape them."""
 
 import math
+from collections.abc import Sequence
 
 from kvctl.analysis.timeline.action_rows import (
     describe_action,
@@ -54,21 +55,21 @@ def name_cause(cause: Cause) -> str:
     return describe_action(cause.action)
 
 
-def describe_state(cause: Cause, at_ms: float = math.inf) -> str:
-    """Name what a cause leaves in force at a time, or by default, now."""
+def describe_state(cause: Cause, names: Sequence[str]) -> str:
+    """Name the state that a cause brings about. `names` are those of its nodes that it affects."""
     first = cause.action.events[0]
     if cause.nodes and cause.is_lasting:
-        names, state = cause.remaining_nodes(at_ms), _STATES.get(type(first), "down")
+        state = _STATES.get(type(first), "down")
         return f"{format_names(names)} {'is' if len(names) == 1 else 'are'} {state}"
     return change_label(first) if isinstance(first, ChangeRequested) else name_cause(cause)
 
 
 def name_phase(incident: Incident, phase: Phase) -> str:
-    """Name a phase by what was in force, as in `f1, n2 is down`. A fault goes by its ID."""
+    """Name a phase by what was in effect, as in `f1, n2 is down`. A fault goes by its ID."""
     at_ms = phase.span.began_ms
     names = [
-        cause.action.fault.id if cause.action.fault else describe_state(cause, at_ms)
-        for cause in phase.causes
+        cause.action.fault.id if cause.action.fault else describe_state(cause, nodes)
+        for cause, nodes in phase.causes.items()
     ]
     return ", ".join(names) or ("recovery" if at_ms > incident.span.began_ms else "no known cause")
 

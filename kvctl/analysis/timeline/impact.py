@@ -2,9 +2,10 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
-from kvctl.analysis.timeline.failure_periods import Span, covered_ms
+from kvctl.analysis.timeline.failure_periods import ONGOING, Span, covered_ms
 from kvctl.analysis.timeline.incident_cost import (
     UNMEASURED_MS_MIN,
     Cost,
@@ -108,24 +109,37 @@ class Impacts(NamedTuple):
 
 def measure_impacts(incident: Incident) -> Impacts:
     meter, phases = CostMeter(incident), find_phases(incident)
+    blackouts = list(_find_blackouts(incident))
     verdicts: defaultdict[str, list[Span]] = defaultdict(list)
     for suspicion in incident.suspicions:
         if suspicion.is_down:
             verdicts[suspicion.subject].append(suspicion.span)
 
-    def measure(span: Span, samples: Samples, parts: Sequence[Phase]) -> Impact:
+    def measure(span: Span, samples: Samples) -> Impact:
         marked_down_ms = {
             name: duration_ms
             for name in sort_names(verdicts)
             if (duration_ms := covered_ms(verdict.within(span) for verdict in verdicts[name]))
         }
-        blackout_ms = sum(part.span.duration_ms for part in parts if part.is_blackout)
+        blackout_ms = covered_ms(blackout.within(span) for blackout in blackouts)
         return Impact(span, meter.cost(span, samples), marked_down_ms, blackout_ms)
 
     return Impacts(
-        measure(incident.span, incident.samples, phases),
-        [(phase, measure(phase.span, phase.samples, [phase])) for phase in phases],
+        measure(incident.span, incident.samples),
+        [(phase, measure(phase.span, phase.samples)) for phase in phases],
     )
+
+
+def _find_blackouts(incident: Incident) -> Iterator[Span]:
+    """Yield the times at which every node was stopped, dead or paused."""
+    causes = incident.causes
+    changes_ms = {cause.at_ms for cause in causes}
+    changes_ms.update(ending.at_ms for cause in causes for ending in cause.endings)
+    for at_ms, until_ms in pairwise([*sorted(changes_ms), ONGOING]):
+        in_force = (cause for cause in causes if cause.is_in_force(at_ms))
+        halted = {name for cause in in_force for name in cause.remaining_nodes(at_ms)}
+        if halted and halted >= incident.roster.at(at_ms):
+            yield Span(at_ms, until_ms)
 
 
 def _length(duration_ms: int) -> str:

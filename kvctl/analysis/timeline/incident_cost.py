@@ -25,9 +25,9 @@ from kvctl.text.plural import pluralize
 from kvctl_node.protocol.events import RequestsFailed
 
 BASELINE_SAMPLES = 30
-SLOW_FACTOR, SLOW_MS_MIN = 5, 50
-"""A p99 has risen from this multiple of the usual one, provided that it reaches the minimum."""
-BLIP_LENGTH_MS, BLIP_P99_MS = 3000, 250
+SLOW_MS_MIN = 50
+"""The lowest latency that can count as a rise."""
+BLIP_LENGTH_MS, BLIP_PEAK_MS = 3000, 250
 """A rise that stays below both of these limits is what a busy host causes, and does not count."""
 UNMEASURED_MS_MIN = 2000
 """The shortest time without a client's reports that is worth pointing out."""
@@ -38,17 +38,51 @@ _READS: _Kind = attrgetter("reads")
 _WRITES: _Kind = attrgetter("writes")
 
 
+class Percentile(NamedTuple):
+    """A percentile of the latencies of one second's successful requests."""
+
+    of: Callable[[LoadSample], float | None]
+    slow_factor: int
+    """The multiple of its usual value from which it has risen."""
+
+    def usual_ms(self, histories: Iterable[Sequence[LoadSample]], before_ms: int) -> float | None:
+        """Return its median in the last seconds before a time, or None if none was measured."""
+        latencies_ms: list[float] = []
+        for samples in histories:
+            earlier = (self.of(sample) for sample in samples if sample.at_ms <= before_ms)
+            latencies_ms += list(filter(None, earlier))[-BASELINE_SAMPLES:]
+        return median_low(latencies_ms) if latencies_ms else None
+
+    def has_risen(self, sample: LoadSample, usual_ms: float | None) -> bool:
+        """Return whether it is high in a sample, which cannot be told without a usual value."""
+        if not usual_ms:
+            return False
+        return (self.of(sample) or 0) >= max(SLOW_MS_MIN, self.slow_factor * usual_ms)
+
+
+P50 = Percentile(attrgetter("p50_ms"), slow_factor=3)
+"""The median, which varies less than the tail, so that a smaller rise is significant."""
+P99 = Percentile(attrgetter("p99_ms"), slow_factor=5)
+
+
+class Latency(NamedTuple):
+    """The course of one percentile during a span."""
+
+    usual_ms: float | None
+    """The median before the incident, or None if the clients were not running then."""
+    peak_ms: float | None
+    high_ms: int
+    """For how long it had risen above the usual value."""
+
+
 class Cost(NamedTuple):
-    """What the clients measured during a span. A p99 is that of one second's successes."""
+    """What the clients measured during a span."""
 
     runs: Sequence[ClientRun]
     requests: int
     failed: int
-    usual_p99_ms: float | None
-    """The median before the incident, or None if the clients were not running then."""
-    peak_p99_ms: float | None
-    slow_ms: int
-    """For how long the p99 had risen above the usual one."""
+    p50: Latency
+    p99: Latency
     waited_ms: int
     """The longest that a request had been waiting in a second without any success."""
     unmeasured_ms: int
@@ -58,6 +92,11 @@ class Cost(NamedTuple):
     no_write_ms: int | None
     stale: int | None
 
+    @property
+    def slow_ms(self) -> int:
+        """For how long the latency had risen."""
+        return max(self.p50.high_ms, self.p99.high_ms)
+
 
 class CostMeter:
     """The calculator of the cost of an incident, or of any part of it."""
@@ -65,7 +104,10 @@ class CostMeter:
     def __init__(self, incident: Incident) -> None:
         runs = _runs_of(incident.samples)
         self._histories = [list(undisturbed_samples(run)) for run in runs]
-        self._usual_ms = usual_p99_ms(self._histories, incident.span.began_ms)
+        self._usual_ms = {
+            percentile: percentile.usual_ms(self._histories, incident.span.began_ms)
+            for percentile in (P50, P99)
+        }
         self._timed = {id(sample) for history in self._histories for sample in history}
         self._unserved = {
             kind: {id(sample) for run in runs for sample in _unserved_samples(run, kind)}
@@ -77,25 +119,27 @@ class CostMeter:
         samples = [sample for _, sample in reports]
         if not samples:
             return None
-        usual_ms = self._usual_ms or usual_p99_ms(self._histories, span.began_ms)
         timed = [sample for sample in samples if id(sample) in self._timed]
         total = LoadSample.total(span, samples)
-        peak_ms = max((item.p99_ms for item in timed if item.p99_ms is not None), default=None)
-        slow_ms = covered_ms(item.span for item in timed if is_slow(item.p99_ms, usual_ms))
-        is_blip = slow_ms < BLIP_LENGTH_MS and (peak_ms or 0) < BLIP_P99_MS
         return Cost(
             _runs_of(reports),
             requests=total.failed + total.counts.ok,
             failed=total.failed,
-            usual_p99_ms=usual_ms,
-            peak_p99_ms=peak_ms,
-            slow_ms=0 if is_blip else min(slow_ms, span.duration_ms),
+            p50=self._latency(P50, span, timed),
+            p99=self._latency(P99, span, timed),
             waited_ms=max((item.oldest_waiting_ms for item in timed if item.is_stalled), default=0),
             unmeasured_ms=span.duration_ms - covered_ms(item.span.within(span) for item in samples),
             no_read_ms=self._unserved_ms(samples, _READS),
             no_write_ms=self._unserved_ms(samples, _WRITES),
             stale=total.stale,
         )
+
+    def _latency(self, percentile: Percentile, span: Span, timed: Sequence[LoadSample]) -> Latency:
+        usual_ms = self._usual_ms[percentile] or percentile.usual_ms(self._histories, span.began_ms)
+        peak_ms = max((ms for ms in map(percentile.of, timed) if ms is not None), default=None)
+        high_ms = covered_ms(item.span for item in timed if percentile.has_risen(item, usual_ms))
+        is_blip = high_ms < BLIP_LENGTH_MS and (peak_ms or 0) < BLIP_PEAK_MS
+        return Latency(usual_ms, peak_ms, 0 if is_blip else min(high_ms, span.duration_ms))
 
     def _unserved_ms(self, samples: Sequence[LoadSample], kind: _Kind) -> int | None:
         """Return for how long a client tried this kind of request, and no client succeeded."""
@@ -126,20 +170,6 @@ def _unserved_samples(run: ClientRun, kind: _Kind) -> Iterator[LoadSample]:
         has_stall = is_used and any(sample.is_stalled for sample in streak)
         if not has_success and (has_failure or has_stall):
             yield from streak
-
-
-def is_slow(p99_ms: float | None, usual_ms: float | None) -> bool:
-    """Return whether a p99 has risen, which cannot be told without a usual one."""
-    return bool(p99_ms and usual_ms and p99_ms >= max(SLOW_MS_MIN, SLOW_FACTOR * usual_ms))
-
-
-def usual_p99_ms(histories: Iterable[Sequence[LoadSample]], before_ms: int) -> float | None:
-    """Return the median p99 of the last seconds before a time, or None if none was measured."""
-    latencies_ms = []
-    for samples in histories:
-        earlier = [item.p99_ms for item in samples if item.at_ms <= before_ms and item.p99_ms]
-        latencies_ms += earlier[-BASELINE_SAMPLES:]
-    return median_low(latencies_ms) if latencies_ms else None
 
 
 def undisturbed_samples(run: ClientRun) -> Iterator[LoadSample]:
@@ -180,11 +210,12 @@ def describe_cost(cost: Cost | None, *, is_brief: bool = False) -> str:
 
 
 def _describe_latency(cost: Cost, *, is_brief: bool) -> Iterator[str]:
-    peak_ms = cost.peak_p99_ms
-    if peak_ms and cost.slow_ms and cost.usual_p99_ms:
-        rise = f"p99 rose from {format_latency(cost.usual_p99_ms)} to {format_latency(peak_ms)}"
-        yield rise if is_brief else f"{rise} (high for {Span(0, cost.slow_ms).length})"
-    elif peak_ms is not None and not is_brief:
+    for name, (usual_ms, peak_ms, high_ms) in (("p50", cost.p50), ("p99", cost.p99)):
+        if usual_ms and peak_ms and high_ms:
+            rise = f"{name} rose from {format_latency(usual_ms)} to {format_latency(peak_ms)}"
+            yield rise if is_brief else f"{rise} (high for {Span(0, high_ms).length})"
+    peak_ms = cost.p99.peak_ms
+    if peak_ms is not None and not (cost.p99.high_ms or is_brief):
         yield f"p99 was at most {format_latency(peak_ms)}"
     if cost.waited_ms > (peak_ms or 0):
         yield f"requests waited up to {format_latency(cost.waited_ms)}"

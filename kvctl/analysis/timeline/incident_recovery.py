@@ -2,12 +2,14 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import sum_if_known
 from kvctl.analysis.event_format import of_type
 from kvctl.analysis.timeline.hint_queues import HintQueues
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.transfers import Transfer, find_transfers
+from kvctl.engine.operator_events import OperatorRemoved, OperatorWiped
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl_node.membership.rebuild_reason import RebuildReason
@@ -29,22 +31,40 @@ _TRANSFER_VERBS = (
 )
 
 
+class _Conflict(NamedTuple):
+    """A key that got siblings."""
+
+    first: SiblingCreated
+    holders: set[str]
+    """The nodes whose present disks have the siblings."""
+
+
 class Leftovers:
     """The siblings and the hint queues that exist now, each with the event that began it."""
 
     def __init__(self, events: Sequence[NodeEvent]) -> None:
         self._backlogs = HintQueues(events).backlogs.values()
-        self._siblings: dict[str, NodeEvent] = {}
+        self._siblings: dict[str, _Conflict] = {}
         for event in events:
-            if isinstance(event, SiblingCreated):
-                self._siblings.setdefault(event.key, event)
-            elif isinstance(event, SiblingsSettled):
-                self._siblings.pop(event.key, None)
+            match event:
+                case SiblingCreated():
+                    conflict = self._siblings.setdefault(event.key, _Conflict(event, set()))
+                    conflict.holders.add(event.node)
+                case SiblingsSettled():
+                    self._siblings.pop(event.key, None)
+                case OperatorWiped() | OperatorRemoved():
+                    self._on_disk_gone(event.member)
+
+    def _on_disk_gone(self, node: str) -> None:
+        for key, (_, holders) in list(self._siblings.items()):
+            holders.discard(node)
+            if not holders:
+                del self._siblings[key]
 
     def of(self, incident: Incident) -> tuple[int, int]:
         """Return the keys with siblings and the pending hints that began during the incident."""
         own = set(map(id, incident.events))
-        siblings = sum(id(first) in own for first in self._siblings.values())
+        siblings = sum(id(first) in own for first, _ in self._siblings.values())
         return siblings, sum(length for first, length in self._backlogs if id(first) in own)
 
 

@@ -18,6 +18,7 @@ from textwrap import TextWrapper
 from typing import NamedTuple
 
 from kvctl.analysis.diagrams.space_time import TimelineEntry, format_local_time
+from kvctl.analysis.keys.lost_writes import LostWrites
 from kvctl.analysis.timeline.cause_text import (
     describe_cause,
     describe_state,
@@ -37,9 +38,11 @@ from kvctl.analysis.timeline.incident_recovery import Leftovers, describe_repair
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
+from kvctl.text.width import truncate_middle
 
 LABEL_WIDTH = 11
 WIDTH_MIN = 40
+KEYS_NAMED_MAX, KEY_WIDTH = 3, 40
 _INDENT = 2 + LABEL_WIDTH
 
 
@@ -60,6 +63,8 @@ class Summary(NamedTuple):
     siblings: int
     """The number of keys that got siblings during the incident, and still have them."""
     pending_hints: int
+    lost: LostWrites = LostWrites()
+    """The acknowledged writes that the incident destroyed. Only a read of the nodes finds them."""
 
     @property
     def heading(self) -> str:
@@ -92,6 +97,7 @@ class Summary(NamedTuple):
         return [
             ("already", "the cluster is down" * incident.began_while_down),
             ("cost", "; ".join((describe_cost(total.cost), *total.describe_stale_reads()))),
+            ("lost", _describe_lost(self.lost)),
             ("outage", "; ".join((*total.describe_outage(), *total.describe_marked_down()))),
             ("attempts", describe_attempts(incident)),
             ("recovery", self._recovery()),
@@ -143,7 +149,7 @@ class Summary(NamedTuple):
         """Yield what is left of the incident now."""
         for cause in self.incident.causes:
             if cause.is_in_force():
-                yield describe_state(cause)
+                yield describe_state(cause, cause.remaining_nodes())
         if self.pending_hints:
             yield f"{pluralize(self.pending_hints, 'hint is', 'hints are')} pending"
         if self.siblings:
@@ -176,6 +182,17 @@ class Summary(NamedTuple):
         }
         rows = [(label, _fill_row(texts, width)) for label, texts in groups.items() if texts]
         return _printable([*rows, *self._totals()])
+
+
+def _describe_lost(lost: LostWrites) -> str:
+    if not lost.writes:
+        return ""
+    writes = pluralize(len(lost.writes), "acknowledged write")
+    keys = list(dict.fromkeys(item.key for item in lost.writes))
+    named = ", ".join(f"'{truncate_middle(key, KEY_WIDTH)}'" for key in keys[:KEYS_NAMED_MAX])
+    others = len(keys) - KEYS_NAMED_MAX
+    more = f" and {pluralize(others, 'more key')}" if others > 0 else ""
+    return f"{'' if lost.is_complete else 'at least '}{writes}, to {named}{more}"
 
 
 def _printable(facts: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:

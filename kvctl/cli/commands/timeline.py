@@ -16,8 +16,11 @@ from kvctl.analysis.diagrams.space_time import (
     spans_days,
 )
 from kvctl.analysis.happened_before import sort_causally
+from kvctl.analysis.keys.logged_writes import LoggedWrites
+from kvctl.analysis.keys.lost_writes import DataLosses, LostWrites, find_lost_writes
 from kvctl.analysis.timeline.cause_text import describe_cause
 from kvctl.analysis.timeline.causes import Cause
+from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.analysis.timeline.incident_cost import Cost, failed_attempts
 from kvctl.analysis.timeline.incident_recovery import Leftovers, hints_delivered
 from kvctl.analysis.timeline.incident_summary import Summary, summarize
@@ -29,6 +32,7 @@ from kvctl.cli.registration import command
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.event_parsing import read_event
+from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.processes.client_load import may_have_lost_rows, parse_rows
 from kvctl.processes.log_tail import read_lines
@@ -37,6 +41,7 @@ from kvctl.schemas.timeline import (
     CauseDocument,
     CostDocument,
     IncidentDocument,
+    LostWriteDocument,
     PhaseDocument,
     TimelineDocument,
     TimelineRowDocument,
@@ -44,6 +49,7 @@ from kvctl.schemas.timeline import (
 from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import Table
 from kvctl.text.node_names import natural_order, summarize_list
+from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 
 _CLIENTS = "the clients"
@@ -65,9 +71,10 @@ def timeline(
 
     An incident begins with its first cause or symptom, and lasts until its causes have ended and
     the cluster has recovered. Its cost is what `kvctl bench` and the dashboard's background traffic
-    measured. The command reads the cluster's log files, so it also works after `kvctl down`.
-    Anything that reaches into the period of --since is printed in full. `-o json` has both the
-    incidents and the rows, and `-o jsonl` has a line for each row.
+    measured, and any acknowledged writes that it destroyed. The command reads the cluster's log
+    files, so it also works after `kvctl down`. Anything that reaches into the period of --since is
+    printed in full. `-o json` has both the incidents and the rows, and `-o jsonl` has a line for
+    each row.
 
     Examples:
       kvctl timeline                            every incident in the logs
@@ -90,6 +97,7 @@ def timeline(
     incidents = [item for item in incidents if item.span.ended_ms >= since_ms or not item.is_over]
     leftovers = Leftovers(events)
     summaries = [summarize(incident, entries, leftovers) for incident in incidents]
+    summaries = _with_lost_writes(run, summaries, DataLosses(events))
     entries = [row for row in entries if row.until_ms >= since_ms and (all_ or not row.is_minor)]
     is_listing = rows or all_
     shown_ms = min([since_ms, *(item.span.began_ms for item in incidents if not is_listing)])
@@ -110,6 +118,31 @@ def timeline(
             f"the timeline may be incomplete before {when}: older records of "
             f"{summarize_list(truncated)} have been rotated out or erased"
         )
+
+
+def _with_lost_writes(
+    run: Invocation, summaries: list[Summary], losses: DataLosses
+) -> list[Summary]:
+    """Add the lost writes. The nodes are read only if one has lost data during an incident."""
+    spans = [summary.incident.span for summary in summaries]
+    if not any(began <= at_ms <= ended for began, ended in spans for at_ms in losses.times_ms):
+        return summaries
+    logged = LoggedWrites(run.engine.events())
+    endangered = [item for writes in logged.of_each_key() for item in losses.endangered(writes)]
+
+    def inspect(key: str) -> KeyCopies:
+        return run.engine.inspect(key.encode(), timeout_s=run.request_timeout_s)
+
+    def search(span: Span) -> LostWrites:
+        own = (item for item in endangered if span.began_ms <= item.lost_ms <= span.ended_ms)
+        lost = find_lost_writes(own, inspect)
+        return lost._replace(is_complete=lost.is_complete and not logged.is_sample)
+
+    try:
+        return [summary._replace(lost=search(summary.incident.span)) for summary in summaries]
+    except StoreError as error:
+        run.out.warn(f"cannot check for lost writes: {error.message}")
+        return summaries
 
 
 def _print_rows(
@@ -195,6 +228,10 @@ def _incident_document(summary: Summary) -> IncidentDocument:
         ),
         failed_attempts=failed_attempts(incident),
         hints_delivered=hints_delivered(incident),
+        lost_writes=tuple(
+            LostWriteDocument(key, write.at_ms, write.dot, write.acked)
+            for key, write, _ in summary.lost.writes
+        ),
         in_force=tuple(summary.in_force()),
         lines=tuple(summary.lines()),
     )
@@ -206,8 +243,10 @@ def _cost_document(cost: Cost | None) -> CostDocument | None:
     return CostDocument(
         requests=cost.requests,
         failed=cost.failed,
-        usual_p99_ms=cost.usual_p99_ms,
-        peak_p99_ms=cost.peak_p99_ms,
+        usual_p99_ms=cost.p99.usual_ms,
+        peak_p99_ms=cost.p99.peak_ms,
+        usual_p50_ms=cost.p50.usual_ms,
+        peak_p50_ms=cost.p50.peak_ms,
         unmeasured_ms=cost.unmeasured_ms,
         no_read_ms=cost.no_read_ms,
         no_write_ms=cost.no_write_ms,

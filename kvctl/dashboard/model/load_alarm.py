@@ -6,10 +6,10 @@ from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.analysis.timeline.incident_cost import (
     BASELINE_SAMPLES,
+    P50,
+    P99,
     format_latency,
-    is_slow,
     undisturbed_samples,
-    usual_p99_ms,
 )
 from kvctl.dashboard.model.throughput_history import RECENT_MS, Window, recent_load, samples_in
 from kvctl_node.protocol.events import WasStalled
@@ -64,11 +64,13 @@ def _client_alarm(run: ClientRun, now_ms: int) -> Alarm | None:
     if recent[-1].is_stalled:
         length = Span(0, recent[-1].oldest_waiting_ms).length
         return Alarm("STALLED", f"requests from {run.source} have had no response for {length}")
-    # A lasting delay must not become the usual latency, so that comes from the start of the run.
-    usual_ms = usual_p99_ms([samples[:BASELINE_SAMPLES]], window.start_ms)
-    p99_ms = recent[-1].p99_ms or 0
-    if p99_ms >= VERY_SLOW_MS or all(is_slow(sample.p99_ms, usual_ms) for sample in recent):
-        return Alarm("SLOW", f"p99 of {run.source} is {format_latency(p99_ms)}", False)
+    for name, percentile in (("p99", P99), ("p50", P50)):
+        # A lasting delay must not become the usual latency, so that comes from the run's start.
+        usual_ms = percentile.usual_ms([samples[:BASELINE_SAMPLES]], window.start_ms)
+        latest_ms = percentile.of(recent[-1]) or 0
+        has_risen = all(percentile.has_risen(sample, usual_ms) for sample in recent)
+        if latest_ms >= VERY_SLOW_MS or has_risen:
+            return Alarm("SLOW", f"{name} of {run.source} is {format_latency(latest_ms)}", False)
     return None
 
 

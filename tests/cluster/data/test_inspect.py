@@ -224,3 +224,46 @@ def test_a_wiped_node_and_its_renumbered_write_are_explained(
     cluster.wait("converged")
     assert not any(copy.rebuilding for copy in cluster.inspect("wiped").nodes.values())
     assert "2 siblings" in run("why", "wiped").text
+
+
+def test_each_sibling_is_shown_with_its_own_clock(run: Command) -> None:
+    run("put", "textbook", "D1", "--via", "n1", "-w", "all")
+    written = run("put", "textbook", "D2", "--via", "n1", "-w", "all", "-o", "json").document
+    for value, via in (("D3", "n2"), ("D4", "n3")):
+        run("put", "textbook", value, "--via", via, "-w", "all", "--context", written["context"])
+    conflict = (
+        "{n1:2, n2:1} conflicts with {n1:2, n3:1}: "
+        "only the first has n2:1, and only the second has n3:1."
+    )
+    history, now = run("why", "textbook").text.split("\nnow")
+    assert "{n1:2} precedes {n1:2, n3:1}, which adds n3:1." in history
+    assert conflict in now and conflict in run("conflicts", "textbook", "--explain").stderr
+    clocks = [
+        {"dot": [node, 1], "version": [["n1", 2], [node, 1]], "unseen": []} for node in ("n2", "n3")
+    ]
+    assert run("why", "textbook", "-o", "json").document["clocks"] == clocks
+    assert run("conflicts", "textbook", "--explain", "-o", "jsonl").document["clocks"] == clocks
+    assert "clocks" not in run("conflicts", "textbook", "-o", "jsonl").document
+
+
+def test_a_write_that_only_a_wiped_node_had_is_reported_as_lost(
+    cluster: kvctl.Cluster, run: Command
+) -> None:
+    def lost_in_timeline() -> list[str]:
+        incidents = run("timeline", "-o", "json").document["incidents"]
+        return [write["key"] for write in incidents[-1]["lost_writes"]]
+
+    run("put", "spread", "v", "--via", "n1", "-w", "1")
+    cluster.wait("converged")
+    with cluster.isolate("n1"):
+        run("put", "gone", "v", "--via", "n1", "-w", "1", "--blind")
+        run("wipe", "n1", "--force")
+        with cluster.pause("n3"):
+            assert "lost" not in run("why", "gone").text and not lost_in_timeline()
+    cluster.wait("converged")
+    assert "The acknowledged write n1:1 is lost." in run("why", "gone").text
+    assert [write["lost"] for write in run("why", "gone", "-o", "json").document["writes"]] == [
+        True
+    ]
+    assert "lost" not in run("why", "spread").text
+    assert lost_in_timeline() == ["gone"]

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from kvctl.analysis.event_format import of_type
 from kvctl.analysis.timeline.causes import Cause
 from kvctl.analysis.timeline.incident_summary import Summary
+from kvctl.analysis.timeline.phases import Phase
 from kvctl.engine.operator_events import NodeCrashed
 from kvctl.processes.client_load import ClientLoad
 from kvctl_node.protocol.events import MemberLeft
@@ -19,6 +20,8 @@ from tests.simulation.timeline.game_day import GameDay
 
 AFTERMATH_S, QUIET_S = 8, 13
 """The calm after which an incident must be over, with and without a known cause."""
+LINGER_MS = 1100
+"""How long the effect of a cause can outlast it, while the nodes start and reconnect."""
 _OUTCOMES = ("completed", "rolled back", "failed")
 _NODE_ACTIONS = ("kill", "pause", "crash", "start", "resume", "remove")
 
@@ -140,10 +143,34 @@ def client_rows_of(
     return [row for row in day.client_rows if last_overlapping(row) is summary]
 
 
-def names_of(cause: Cause, at_ms: int) -> Sequence[str]:
-    if cause.nodes:
-        return cause.remaining_nodes(at_ms)
-    return [cause.action.fault.id if cause.action.fault else "change"]
+def names_of(cause: Cause, nodes: Sequence[str]) -> Sequence[str]:
+    return nodes or [cause.action.fault.id if cause.action.fault else "change"]
+
+
+def check_edges(day: GameDay, summary: Summary, edges_ms: Sequence[int]) -> None:
+    """A phase begins with each cause, and soon after the end of each."""
+    (began_ms, ended_ms), causes = summary.incident.span, list(true_causes(day))
+    onsets_ms = {cause.began_ms for cause in causes if not cause.is_crash}
+    assert {ms for ms in onsets_ms if began_ms < ms < ended_ms} <= set(edges_ms), "too few phases"
+    ends_ms = {cause.ended_ms for cause in causes}
+    for end_ms in (ms for ms in ends_ms if began_ms < ms < ended_ms):
+        assert any(0 <= edge_ms - end_ms <= LINGER_MS for edge_ms in edges_ms), "too few phases"
+    onsets_ms |= {cause.at_ms for cause in summary.incident.causes if is_crash(cause)}
+    for edge_ms in set(edges_ms[1:-1]) - onsets_ms:
+        assert any(0 <= edge_ms - end_ms <= LINGER_MS for end_ms in ends_ms), "too many phases"
+
+
+def check_phase_causes(day: GameDay, phase: Phase) -> None:
+    """A phase has every cause in force, and any other only while that one's effect can linger."""
+    at_ms = phase.span.began_ms
+    own = ((cause, nodes) for cause, nodes in phase.causes.items() if not is_crash(cause))
+    named = {name for cause, nodes in own for name in names_of(cause, nodes)}
+    lingering = {
+        cause.name
+        for cause in true_causes(day)
+        if cause.began_ms <= at_ms and phase.span.ended_ms <= cause.ended_ms + LINGER_MS
+    }
+    assert known_causes(day, at_ms) <= named <= lingering, f"the causes of the phase at {at_ms}"
 
 
 def check_phases(day: GameDay, summary: Summary, summaries: Sequence[Summary]) -> None:
@@ -153,17 +180,11 @@ def check_phases(day: GameDay, summary: Summary, summaries: Sequence[Summary]) -
     assert [phase.span for phase, _ in phases] == list(pairwise(edges_ms)) and edges_ms[
         -1
     ] == ended_ms
-    causes = list(true_causes(day))
-    changes_ms = {cause.ended_ms for cause in causes}
-    changes_ms |= {cause.began_ms for cause in causes if not cause.is_crash}
-    assert {ms for ms in changes_ms if began_ms < ms < ended_ms} <= set(edges_ms), "too few phases"
-    crashes_ms = {cause.at_ms for cause in summary.incident.causes if is_crash(cause)}
-    assert set(edges_ms[1:-1]) <= changes_ms | crashes_ms, "too many phases"
+    check_edges(day, summary, edges_ms)
     rows = {row.at_ms: row for row in client_rows_of(day, summary, summaries)}
     for phase, impact in phases:
         at_ms = phase.span.began_ms
-        named = {n for cause in phase.causes if not is_crash(cause) for n in names_of(cause, at_ms)}
-        assert named == known_causes(day, at_ms), f"the causes of the phase at {at_ms}"
+        check_phase_causes(day, phase)
         own = [rows.pop(sample.at_ms) for _, sample in phase.samples]
         assert all(at_ms < row.at_ms < phase.span.ended_ms + 1000 for row in own), "misplaced load"
         if cost := impact.cost:

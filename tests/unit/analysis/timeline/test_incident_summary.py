@@ -4,6 +4,8 @@ from itertools import permutations
 
 import pytest
 
+from kvctl.analysis.keys.key_history import Write
+from kvctl.analysis.keys.lost_writes import EndangeredWrite, LostWrites
 from kvctl.engine.operator_events import OPERATOR, OperatorAction
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from tests.unit.analysis.timeline.incidents import History, to_ms, two_kills_and_recovery
@@ -53,6 +55,27 @@ def test_slowness_is_a_cost_but_a_blip_is_not(changes: dict, expected: str) -> N
     delay(history, 1)
     heal(history, 5)
     assert blocks(history, bench(range(-3, 20), changes))[0][2].endswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("p50_ms", "expected"),
+    [
+        (340, "p50 rose from 30ms to 340ms (high for 3s); p99 was at most 400ms"),
+        (90, "p50 rose from 30ms to 90ms (high for 3s); p99 was at most 400ms"),
+        (89, "failed; p99 was at most 400ms"),
+    ],
+)
+def test_a_higher_median_is_a_cost_although_the_tail_hardly_moved(
+    p50_ms: int, expected: str
+) -> None:
+    history = History()
+    delay(history, 1)
+    heal(history, 5)
+    usual = {end: {"p50_ms": 30, "p99_ms": 150} for end in range(-3, 20)}
+    slow = {end: {"p50_ms": p50_ms, "p99_ms": 400} for end in (2, 3, 4)}
+    runs = bench(range(-3, 20), usual | slow)
+    assert blocks(history, runs)[0][2].endswith(expected)
+    assert summaries(history, runs, 99)[0].impacts.total.is_harmless == (p50_ms == 89)
 
 
 def test_the_time_that_no_client_measured_is_stated() -> None:
@@ -144,6 +167,37 @@ def test_hints_and_siblings_are_in_force_only_while_they_exist() -> None:
     history.act(OperatorAction.REMOVE, 80, "n2")
     history.add("n1", 90, "sibling_created", key="afterward")
     assert blocks(history)[0][-1] == "in force 3 keys have siblings"
+
+
+@pytest.mark.parametrize("action", [OperatorAction.WIPE, OperatorAction.REMOVE])
+def test_siblings_are_gone_with_the_last_disk_that_had_them(action: OperatorAction) -> None:
+    history = History()
+    delay(history, 1)
+    for node, key in (("n1", "alone"), ("n1", "shared"), ("n2", "shared")):
+        history.add(node, 2, "sibling_created", key=key)
+    history.act(action, 3, "n1")
+    assert summaries(history, [], 99)[0].siblings == 1
+    history.act(action, 4, "n2")
+    assert summaries(history, [], 99)[0].siblings == 0
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_complete", "expected"),
+    [
+        ("a", True, "1 acknowledged write, to 'a'"),
+        ("aabc", False, "at least 4 acknowledged writes, to 'a', 'b', 'c'"),
+        ("abcd", True, "4 acknowledged writes, to 'a', 'b', 'c' and 1 more key"),
+    ],
+)
+def test_lost_writes_are_counted_and_their_keys_named(
+    keys: str, is_complete: bool, expected: str
+) -> None:
+    history = History()
+    history.act(OperatorAction.WIPE, 1, "n1")
+    write = Write(at_ms=0, node="n1", op="put", dot=("n1", 1), acked=("n1",), hinted={}, saw={})
+    lost = LostWrites([EndangeredWrite(key, write, to_ms(1)) for key in keys], is_complete)
+    [summary] = summaries(history, [], 99)
+    assert dict(summary._replace(lost=lost).facts())["lost"] == expected
 
 
 def test_a_hidden_fault_shows_only_its_id() -> None:

@@ -4,9 +4,11 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.snapshot import ClientRun
+from kvctl.analysis.timeline.cause_text import name_phase
 from kvctl.engine.operator_events import OperatorAction
 from kvctl.processes.client_load import Outcomes
 from tests.unit.analysis.timeline.incidents import History, two_kills_and_recovery
@@ -118,3 +120,78 @@ def test_the_time_without_any_running_node_needs_no_client() -> None:
     history.act(START, 16, "n1", "n2")
     history.act(OperatorAction.RESUME, 18, "n3")
     assert "outage no node was running for 12s" in lines(history, [])
+
+
+def failures_by_phase(history: History, runs: list[ClientRun]) -> list[tuple[str, int]]:
+    [summary] = summaries(history, runs, 59)
+    return [
+        (name_phase(summary.incident, phase), impact.cost.failed if impact.cost else 0)
+        for phase, impact in summary.impacts.phases
+    ]
+
+
+def failing(*seconds: int) -> list[ClientRun]:
+    return bench(range(60), {second: {"rejected": 1} for second in seconds})
+
+
+def test_the_failures_during_a_startup_belong_to_the_node_that_was_down() -> None:
+    history = History()
+    history.act(KILL, 1, "n3")
+    history.act(KILL, 10, "n2")
+    history.act(START, 12, "n2")
+    history.add("n2", 14, "node_started")
+    history.add("n1", 15, "peer_reachable", peer="n2")
+    history.add("n1", 30, "peer_reachable", peer="n2")
+    assert failures_by_phase(history, failing(11, 12, 13, 14, 15, 16)) == [
+        ("n3 is down", 0),
+        ("n3 is down, n2 is down", 5),
+        ("n3 is down", 1),
+    ]
+
+
+def test_a_start_that_is_interrupted_is_not_completed_by_the_next_one() -> None:
+    history = History()
+    history.act(KILL, 1, "n2")
+    history.act(START, 5, "n2")
+    history.add("n1", 2, "member_down", member="n2")
+    history.act(OperatorAction.STOP, 6, "n2")
+    history.act(START, 9, "n2")
+    history.add("n2", 10, "node_started")
+    names = [name for name, _ in failures_by_phase(history, [])]
+    assert names == ["n2 is down", "recovery", "n2 is stopped", "recovery"]
+
+
+@pytest.mark.parametrize(("link", "failed"), [(("n2", "n1"), [0, 1, 0]), (("n1", "n4"), [0, 0, 1])])
+def test_a_fault_is_in_effect_until_its_own_links_work_again(link: tuple, failed: list) -> None:
+    history = History()
+    history.act(KILL, 1, "n3")
+    delay(history, 10)
+    heal(history, 12)
+    history.add(link[0], 13, "peer_reachable", peer=link[1])
+    assert [count for _, count in failures_by_phase(history, failing(13))] == failed
+
+
+def test_a_request_that_times_out_after_a_heal_is_charged_to_the_fault() -> None:
+    history = History()
+    history.act(KILL, 1, "n3")
+    delay(history, 10)
+    heal(history, 11)
+    waits = {11: 800, 12: 1800, 20: 900}
+    changes = {second: {"oldest_waiting_ms": waited_ms} for second, waited_ms in waits.items()}
+    runs = bench(range(60), changes | {13: {"unknown": 4}, 21: {"unknown": 1}})
+    assert failures_by_phase(history, runs)[1:] == [("n3 is down, f1", 4), ("n3 is down", 1)]
+
+
+def test_a_phase_names_the_wipe_that_began_it_until_the_rebuild_has_finished() -> None:
+    history = History()
+    delay(history, 1)
+    history.act(OperatorAction.WIPE, 10, "n2")
+    history.add("n2", 11, "rebuild_started", partitions=9)
+    history.act(KILL, 15, "n3")
+    history.add("n2", 20, "rebuild_finished")
+    assert failures_by_phase(history, failing(11, 16, 17)) == [
+        ("f1", 0),
+        ("f1, wiped n2", 1),
+        ("f1, wiped n2, n3 is down", 2),
+        ("f1, n3 is down", 0),
+    ]
