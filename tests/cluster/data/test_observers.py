@@ -161,7 +161,8 @@ def test_why_shows_the_current_state_of_a_key_whose_write_was_not_logged(
     with stale.client.batch() as batch:
         batch.put_all((key, "loaded") for key in keys)
     unlogged = next(key for key in reversed(keys) if run("why", key, "-o", "json").code)
-    assert run("why", unlogged, "-o", "json").document == {"key": unlogged, "writes": []}
+    document = run("why", unlogged, "-o", "json").document
+    assert (document["writes"], [clock["version"] for clock in document["clocks"]]) == ([], [None])
     result = run("why", unlogged)
     assert result.code == 1 and "= loaded" in result.text
     assert "incomplete" in result.stderr and "never" not in result.stderr
