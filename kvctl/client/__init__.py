@@ -35,6 +35,7 @@ Internal modules, in the order in which a request passes through them:
 * `write_order`: keeps a write behind the earlier writes of its key.
 * `routing`: selects the coordinator, and has the table of the states in which a node is avoided.
   `topology_refresh` keeps its topology and connections current.
+  `first_replica` gives a new client both before its first write.
 * `slow_nodes`: finds the nodes that keep requests waiting. `detours` sends new requests around
   them, and `hedging` sends an overdue read to a second node.
 * `primary_search`: finds a coordinator that reaches a quorum of a key's primary replicas, by

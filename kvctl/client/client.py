@@ -323,6 +323,17 @@ def watch_failovers(client: KeyValueClient, on_failover: Callable[[str, str], No
         client._loop.router.on_failover = on_failover
 
 
+def prefer_first_replica(client: KeyValueClient, key: bytes, timeout_s: float) -> None:
+    """Let `key` decide the coordinator of the client's next put or delete (`first_replica`).
+
+    This does nothing for a linearizable key, which always decides, or for another engine's client.
+    """
+    from kvctl.client.first_replica import connect_to_first_replica  # noqa: PLC0415 - keeps `kvctl get` fast
+
+    if isinstance(client, BaseClient) and not client.is_linearizable(key):
+        connect_to_first_replica(client._loop, key, timeout_s)
+
+
 def _stale_reader_of(client: object) -> StaleReader | None:
     return client._stale_reader if isinstance(client, BaseClient) else None
 

@@ -30,12 +30,14 @@ class ReachabilityQuery(PendingHealthCheck):
 
 
 def ask_reachable(
-    loop: RefreshLoop, node: str, now: float, on_done: Callable[[Pending], None]
-) -> None:
-    """Send the query to `node`. `on_done` should pass its argument to `read_answer`."""
+    loop: RefreshLoop, node: str, now: float, on_done: Callable[[Pending], None] | None = None
+) -> Pending:
+    """Send the query to `node`, and return it. Once it is done, pass it to `read_answer`."""
     ends = now + TIMEOUT_S
     request = ClientGet(loop.next_id(), key=b"", deadline_ms=0, needs_primaries=True)
-    loop.submit(ReachabilityQuery(loop, request, b"", now, ends, ends, node, on_done=on_done))
+    query = ReachabilityQuery(loop, request, b"", now, ends, ends, node, on_done=on_done)
+    loop.submit(query)
+    return query
 
 
 def read_answer(query: Pending) -> Reachability | None:

@@ -20,7 +20,7 @@ from kvctl.cli.options import (
     check_mutually_exclusive,
 )
 from kvctl.cli.registration import command, prechecks, validates
-from kvctl.cli.render.siblings import run_write, show_put
+from kvctl.cli.render.siblings import let_key_decide, run_write, show_put
 from kvctl.cli.stdin_arguments import reject_dash
 from kvctl.cli.suggestions import usage_hint
 from kvctl.engine.capabilities import Capability
@@ -98,6 +98,7 @@ def delete(
             if_revision=if_revision, if_value=if_value,
         )  # fmt: skip
         show = partial(_show_delete, run, context)
+        let_key_decide(run, client, key, via)
         run_write(run, client, "delete", write, show, trace=trace, explain=explain)
     return ExitCode.DONE
 

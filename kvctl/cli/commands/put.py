@@ -22,7 +22,7 @@ from kvctl.cli.options import (
 )
 from kvctl.cli.parameters import Ttl
 from kvctl.cli.registration import command, validates
-from kvctl.cli.render.siblings import run_write, show_put
+from kvctl.cli.render.siblings import let_key_decide, run_write, show_put
 from kvctl.cli.stdin_arguments import read_value
 from kvctl.engine.capabilities import Capability
 from kvctl.text.command_hints import Remedy
@@ -102,6 +102,7 @@ def put(
             client.put, key, value, w=w, mode=mode, level=at.level, context=context, blind=blind,
             via=via, ttl_s=ttl_s, if_revision=if_revision, if_value=if_value, if_absent=if_absent,
         )  # fmt: skip
+        let_key_decide(run, client, key, via)
         run_write(run, client, "write", write, show, trace=trace, explain=explain)
 
 

@@ -57,6 +57,14 @@ def maybe_trace(
 # ------------------------------------------------------------------ writes and versions
 
 
+def let_key_decide(run: Invocation, client: KeyValueClient, key: bytes, via: str | None) -> None:
+    """Make a put or delete print the same coordinator in every run, unless it names a node."""
+    from kvctl.client.client import prefer_first_replica  # noqa: PLC0415 - help needs no client
+
+    if via is None:
+        prefer_first_replica(client, key, run.request_timeout_s)
+
+
 def run_write[ResultT: PutResult](
     run: Invocation,
     client: KeyValueClient,
