@@ -3,9 +3,10 @@
 Everything that the client knows about a request's past is derived from this one list:
 
 * A node is tried again unless an attempt has ruled it out (`avoided`).
-* A write may have been applied if, and only if, an attempt is `unanswered`. Every other node has
-  either replied that it stored nothing, or still has the current attempt.
-* The list only grows, so neither of these is ever undone.
+* An earlier attempt of a write `may_be_applied` if, and only if, it is `unanswered` or
+  `unfinished`. Every other node has replied that it stored nothing, or has the current attempt.
+* At most one attempt is `unfinished`.
+* The list only grows, so none of these is ever undone.
 
 A request that succeeds on its first node has no entry. Neither does a rejection that the client
 corrects before it sends the request again, such as one for a wrong clock.
@@ -15,6 +16,8 @@ from collections.abc import Iterable
 from enum import Enum, auto
 
 import msgspec
+
+from kvctl_node.protocol.client_messages import Failed
 
 
 class AttemptOutcome(Enum):
@@ -32,6 +35,8 @@ class AttemptOutcome(Enum):
     """The node did not respond in time, but still may."""
     DISCONNECTED = auto()
     """The connection closed before the node responded."""
+    UNFINISHED = auto()
+    """A coordinator stored the write, and named the primary replicas that stayed silent."""
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -41,8 +46,8 @@ class Attempt(msgspec.Struct, frozen=True):
     outcome: AttemptOutcome
     rules_out: tuple[str, ...] = ()
     """The nodes that no later attempt goes to."""
-    message: str = ""
-    """The node's explanation, if it lacked primaries."""
+    reply: Failed | None = None
+    """The node's response, if it caused a search."""
     route: tuple[str, ...] = ()
     """The nodes to try next, best first, as `primary_search` or the rejection of a scan names."""
     searched_s: float = 0.0
@@ -87,6 +92,19 @@ class Attempts(tuple[Attempt, ...]):
         return self.nodes(AttemptOutcome.TIMED_OUT, AttemptOutcome.DISCONNECTED)
 
     @property
+    def unfinished(self) -> Failed | None:
+        """The response of the coordinator that stored the write but could not finish it, if any."""
+        for attempt in self:
+            if attempt.outcome is AttemptOutcome.UNFINISHED:
+                return attempt.reply
+        return None
+
+    @property
+    def may_be_applied(self) -> bool:
+        """Whether a write's outcome is unknown, unless a later attempt succeeds."""
+        return bool(self.unanswered) or self.unfinished is not None
+
+    @property
     def late(self) -> list[str]:
         """The nodes that may still respond to an attempt whose time is up."""
         return self.nodes(AttemptOutcome.TIMED_OUT, AttemptOutcome.OVERDUE)
@@ -98,8 +116,11 @@ class Attempts(tuple[Attempt, ...]):
 
     @property
     def route(self) -> tuple[str, ...]:
-        """The nodes to try first, in order."""
-        return next((attempt.route for attempt in reversed(self) if attempt.route), ())
+        """The nodes to try first, in order. An unfinished write goes to no others."""
+        for attempt in reversed(self):
+            if attempt.route or attempt.outcome is AttemptOutcome.UNFINISHED:
+                return attempt.route
+        return ()
 
     @property
     def searched_s(self) -> float:

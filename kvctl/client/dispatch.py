@@ -9,6 +9,11 @@ has a response or has expired. `write_order` extends the rule to requests that a
 **An update of a counter or a set is never resent once it may have been applied**, because it has no
 idempotency record. Where an overwrite would be retried, the update fails as indeterminate.
 
+**A write that a coordinator stored but could not finish is retried once**, on a primary replica
+that stayed silent. Left alone, its copy would come back after a partition, even if the client had
+since repeated the write and deleted the key. The retry has the same request ID, so a write that
+supersedes it also removes the first copy (see `kvctl_node.causality.dvvset`).
+
 **A stalled node must not cost unbounded memory.** ZeroMQ queues whatever the node does not read,
 even after the request has timed out or been withdrawn. Only closing the connection frees that
 backlog, so the loop closes it when the backlog grows large.
@@ -26,7 +31,7 @@ from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.clock import ClientClock
 from kvctl.client.connection import Connection, ConnectionGroup
 from kvctl.client.environment import Environment
-from kvctl.client.outcome import lost_response_error
+from kvctl.client.outcome import lost_response_error, unfinished_write_error
 from kvctl.client.read_window import ReadWindow
 from kvctl.client.request import Driver, Pending, PendingRead
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
@@ -109,6 +114,10 @@ class Dispatcher:
             )
             self._fail(pending, lost_response_error(pending, reason), now)
             return
+        unfinished = attempts.unfinished
+        if unfinished is not None and not pending.has_time_to_finish(now, skew_s=self._skew_s):
+            self._fail(pending, unfinished_write_error(pending, unfinished), now)
+            return
         connection = chosen or self.router.choose(pending, now)
         while connection is not None and connection.channel is None and not connection.open(now):
             connection = self.router.choose(pending, now)
@@ -122,12 +131,18 @@ class Dispatcher:
         self.router.write_order.pin(pending)
         if pending.quorum_before:
             pending.restore_quorum()
+        self._begin_attempt(pending, now)
+        connection.unsent.append(pending)
+
+    def _begin_attempt(self, pending: Pending, now: float) -> None:
+        if pending.attempts.unfinished is not None:
+            pending.begin_finishing_attempt(now, self.clock, skew_s=self._skew_s)
+            return
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
-        if attempts.redirected and pending.attempt_ends - now < self._full_attempt_s:
+        if pending.attempts.redirected and pending.attempt_ends - now < self._full_attempt_s:
             # Slow redirects have used up the time for a retry. An attempt that is too short for
             # the replicas would only make the outcome of a write unknown.
             pending.begin_last_attempt(now, self.clock)
-        connection.unsent.append(pending)
 
     def _on_no_node(self, pending: Pending, now: float) -> None:
         """Fail a request for which no node is available, unless it is worth waiting.
@@ -139,7 +154,7 @@ class Dispatcher:
         if pending.writes and not pending.awaits_restart:
             pending.awaits_restart = self.router.has_stopping_node(pending)
         worth_waiting = pending.writes and (pending.attempts.unanswered or pending.awaits_restart)
-        if not worth_waiting or pending.refusal is not None:
+        if not worth_waiting or pending.refusal or pending.attempts.unfinished:
             self._give_up(pending, self._unanswered_error(pending, sent=False), now)
 
     def _unanswered_error(self, pending: Pending, *, sent: bool) -> StoreError:
@@ -206,7 +221,10 @@ class Dispatcher:
             self._assign(pending, now, replica)
 
     def _lift_fence(self, request_id: int, now: float) -> None:
-        for held_id in self.router.write_order.lift(request_id):
+        self._send_held(self.router.write_order.lift(request_id), now)
+
+    def _send_held(self, request_ids: Iterable[int], now: float) -> None:
+        for held_id in request_ids:
             if (held := self._in_flight.get(held_id)) is not None:
                 held.is_held = False
                 self._assign(held, now)
@@ -243,6 +261,8 @@ class Dispatcher:
             self._fail(pending, error, now)
 
     def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
+        if (unfinished := pending.attempts.unfinished) is not None:
+            error = unfinished_write_error(pending, unfinished)  # Whatever became of the retry.
         pending.failure = error
         self._finish(pending, now)
 

@@ -6,9 +6,12 @@ The outcome depends on all attempts together:
 * If no attempt of a put succeeded and *any* attempt got no response (closed connection or timeout),
   the outcome is `IndeterminateError`, regardless of later attempts. That attempt may still be
   applied.
+* The same holds once a coordinator has stored an attempt, whatever becomes of the retry.
 * If nothing was ever sent, nothing was stored, and the outcome is `ClusterUnreachableError`.
 * Otherwise, the outcome is the node's error, or `UnavailableError` for a read that timed out.
 """
+
+from msgspec.structs import replace
 
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
@@ -26,7 +29,10 @@ from kvctl_node.errors import (
 )
 from kvctl_node.protocol.client_messages import ClientConditionalPut, Failed, FailureCause
 
-_HINT_INDETERMINATE = "read the key to check whether the write was applied; it is safe to retry"
+_HINT_INDETERMINATE = (
+    "you can repeat the write, but the first one may still reappear, even after a delete; read "
+    "the key again once all replicas are reachable"
+)
 _HINT_MAY_DUPLICATE = (
     "read the key before you retry: if the write was applied, repeating it with --blind or an "
     "old --context creates a sibling"
@@ -92,6 +98,13 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     return error
 
 
+def unfinished_write_error(pending: Pending, unfinished: Failed) -> StoreError:
+    """Return the error for a write that a coordinator stored, and that no retry has finished."""
+    was_retried = pending.node is not None or pending.attempts[-1].reply is not unfinished
+    retry = "; a retry on another replica also failed" if was_retried else ""
+    return rejection_error(pending, replace(unfinished, message=unfinished.message + retry))
+
+
 def lost_response_error(pending: Pending, reason: str) -> StoreError:
     """Return the error for a request whose response this client will never read."""
     if pending.writes:
@@ -111,7 +124,7 @@ def abandon_request(first: Pending, reason: str) -> None:
 
 
 def _indeterminate_hint(pending: Pending) -> str:
-    """Return the hint for an indeterminate write. Only a plain overwrite is safe to repeat."""
+    """Return the hint for an indeterminate write. Only a plain overwrite is worth repeating."""
     if pending.is_update:
         return _HINT_MAY_COUNT_TWICE if isinstance(pending, PendingIncrement) else _HINT_CHECK_SET
     if isinstance(pending.request, ClientConditionalPut) or (

@@ -22,6 +22,10 @@ client renews the reports before they expire, so only its first requests wait fo
 
 A redirected write waits while an earlier one of its key is in flight elsewhere (`write_order`), and
 follows it if that takes too long.
+
+The search also finds the node that retries an unfinished write (see `dispatch`). It then asks only
+the replicas that stayed silent, and accepts only one that lacks no primary. If those replicas are
+paused, or cut off from each other, the write fails without being sent again.
 """
 
 from collections.abc import Callable, Sequence
@@ -71,7 +75,7 @@ class _Report:
 
 
 class _Search(NamedTuple):
-    """The search on behalf of one redirected request."""
+    """The search on behalf of one redirected request or unfinished write."""
 
     quorums: Sequence[PrimaryQuorum]
     redirector: str
@@ -79,6 +83,8 @@ class _Search(NamedTuple):
     ends_at: float
     delay_s: float
     """How long the redirect took. A report may take as long."""
+    silent: Sequence[str] = ()
+    """For an unfinished write, the only nodes to ask."""
 
     @property
     def primaries(self) -> list[str]:
@@ -107,7 +113,15 @@ class PrimarySearch:
         ends_at = now + _search_time_s(pending.deadline - now, delay_s)
         quorums = redirect.primary_quorums
         self.waiting[pending] = _Search(quorums, pending.node, now, ends_at, delay_s)
-        pending.record_attempt(AttemptOutcome.LACKED_PRIMARIES, message=redirect.message)
+        pending.record_attempt(AttemptOutcome.LACKED_PRIMARIES, reply=redirect)
+        pending.node, pending.retry_at = None, inf
+
+    def begin_finishing(self, pending: Pending, failed: Failed, now: float) -> None:
+        """Take over an unfinished write. `advance` retries it, or ends it if no node can."""
+        # The round trip is unknown, but `failed` would have come too late if it were much longer.
+        self.waiting[pending] = _Search(
+            failed.primary_quorums, failed.coordinator, now, pending.deadline, WAIT_S, failed.silent
+        )
         pending.node, pending.retry_at = None, inf
 
     def advance(self, now: float, running_since: float) -> None:
@@ -121,10 +135,11 @@ class PrimarySearch:
                 del self.waiting[pending]
                 continue
             reports = self._collect_reports(search, now)
+            find = self._find_finishers if search.silent else self._find_route
             if pending.writes and now >= search.ends_at and _is_cut_short(search, reports):
                 del self.waiting[pending]
                 self._fail(pending, _out_of_time_error(pending), now)
-            elif self._find_route(pending, search, reports, now):
+            elif find(pending, search, reports, now):
                 del self.waiting[pending]
                 pending.retry_at = 0.0
                 self._assign(pending, now)
@@ -151,7 +166,7 @@ class PrimarySearch:
             is_complete = len(reports) == len(nodes)
             if not (is_complete or (not shortfall and _is_confirmed(best, search, reports))):
                 return False
-            if earlier not in (None, best):
+            if earlier not in (None, best) or self._loop.router.write_order.must_wait(pending):
                 return False
         if shortfall or earlier not in (None, best):
             pending.accept_fallbacks()
@@ -168,9 +183,27 @@ class PrimarySearch:
         )
         return True
 
+    def _find_finishers(
+        self, pending: Pending, search: _Search, reports: dict[str, _Report], now: float
+    ) -> bool:
+        """Route an unfinished write to the silent replicas that reach a quorum, if there are any.
+
+        Return False if it must keep waiting.
+        """
+        route = [node for shortfall, node in self._rank(pending, search, reports) if not shortfall]
+        is_complete = len(reports) == len(self._eligible_nodes(search))
+        if not (is_complete or (route and _is_confirmed(route[0], search, reports))):
+            return False
+        earlier = self._loop.router.write_order.rerouted_to(pending)
+        route.sort(key=lambda node: node != earlier)
+        pending.attempts = pending.attempts.with_route(tuple(route), now - search.began_at, ())
+        return True
+
     def _eligible_nodes(self, search: _Search) -> list[str]:
-        """Return all nodes, or those of the only data center that the request's quorums are in."""
+        """Return the nodes to ask: usually all, or those of the quorums' only data center."""
         router = self._loop.router
+        if search.silent:
+            return [node for node in search.silent if node in router.connections]
         dcs = {quorum.dc for quorum in search.quorums}
         if len(dcs) > 1 or dcs == {""}:
             return list(router.connections)
@@ -251,7 +284,9 @@ def _is_cut_short(search: _Search, reports: dict[str, _Report]) -> bool:
 
 
 def _out_of_time_error(pending: Pending) -> StoreError:
-    message = f"{pending.attempts[-1].message}; no time is left to find a node that reaches more"
+    redirect = pending.attempts[-1].reply
+    assert redirect is not None
+    message = f"{redirect.message}; no time is left to find a node that reaches more"
     hint = "retry with a longer timeout"
     failed = Failed(pending.request.id, FailureKind.UNAVAILABLE, message, hint)
     return rejection_error(pending, failed)

@@ -37,6 +37,13 @@ def _may_try_another_node(pending: Pending) -> bool:
     return has_retries_left or isinstance(pending.request, ClientDescribe)
 
 
+def _may_be_finished_elsewhere(pending: Pending, failed: Failed) -> bool:
+    """Return whether a write has its one retry on the replicas that `failed` names as silent."""
+    is_unfinished = failed.kind == FailureKind.INDETERMINATE and bool(failed.silent)
+    is_repeatable = pending.is_movable and not pending.is_update
+    return is_unfinished and is_repeatable and pending.attempts.unfinished is None
+
+
 class ReplyHandler(Dispatcher):
     """The part of `RequestLoop` that reads from the connections."""
 
@@ -126,7 +133,7 @@ class ReplyHandler(Dispatcher):
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
             return  # This responds to an earlier attempt.
-        if failed.redirect:
+        if failed.redirect and pending.attempts.unfinished is None:
             self._on_redirect(pending, failed, now)
             return
         if failed.n and pending.quorum_name is not None:  # N has shrunk since the last refresh.
@@ -177,14 +184,28 @@ class ReplyHandler(Dispatcher):
                 )
                 self._assign(pending, now)
                 return
+        if _may_be_finished_elsewhere(pending, failed):
+            self._on_unfinished(pending, failed, now)
+            return
         self._give_up(pending, rejection_error(pending, failed), now)
 
+    def _on_unfinished(self, pending: Pending, failed: Failed, now: float) -> None:
+        """Retry a write that is stored on too few replicas, on one of those that stayed silent."""
+        pending.abandon_attempt(AttemptOutcome.UNFINISHED, reply=failed)
+        pending.insist_on_primaries()
+        self.router.write_order.begin_finishing(pending)
+        self._sweep_at = now  # This pins the key's other writes before a callback can add one.
+        self._primary_search().begin_finishing(pending, failed, now)
+
     def _search_for_primaries(self, pending: Pending, redirect: Failed, now: float) -> None:
+        self._primary_search().begin(pending, redirect, now)
+
+    def _primary_search(self) -> PrimarySearch:
         if self._search is None:
             from kvctl.client.primary_search import PrimarySearch  # noqa: PLC0415 - keeps `kvctl get` fast
 
             self._search = PrimarySearch(cast(RefreshLoop, self), self._assign, self._fail)
-        self._search.begin(pending, redirect, now)
+        return self._search
 
     def _on_redirect(self, pending: Pending, redirect: Failed, now: float) -> None:
         """Find a better node for a request that its node did not execute.

@@ -212,6 +212,12 @@ class Pending(msgspec.Struct, eq=False):
         """Let fallback nodes complete this request's quorum from now on."""
         self.request = msgspec.structs.replace(self.request, needs_primaries=False)
 
+    def insist_on_primaries(self) -> None:
+        """Accept only a coordinator that reaches a quorum of primaries, however slow it is."""
+        self.request = msgspec.structs.replace(
+            self.request, needs_primaries=True, may_redirect=False
+        )
+
     def lower_quorum(self, n: int) -> bool:
         """Recompute a named quorum for replication factor `n`. Return False if it already fits."""
         field = "w" if self.writes else "r"
@@ -360,6 +366,15 @@ class Pending(msgspec.Struct, eq=False):
         left_s = self.deadline - now
         self._set_attempt_times(now, clock, left_s, left_s / (1 + GRACE_SHARE))
 
+    def begin_finishing_attempt(self, now: float, clock: ClientClock, *, skew_s: float) -> None:
+        """Start the retry of an unfinished write, which no node can apply after the timeout."""
+        left_s = self.deadline - now
+        self._set_attempt_times(now, clock, left_s, left_s - skew_s)
+
+    def has_time_to_finish(self, now: float, *, skew_s: float) -> bool:
+        """Return whether `begin_finishing_attempt` would leave a node enough time."""
+        return self.deadline - now - skew_s >= ATTEMPT_MIN_S
+
     @property
     def has_time_for_retry(self) -> bool:
         """Whether the current attempt leaves part of the timeout unused."""
@@ -386,17 +401,19 @@ class Pending(msgspec.Struct, eq=False):
         outcome: AttemptOutcome,
         *,
         avoids_node: bool = False,
-        message: str = "",
+        reply: Failed | None = None,
         route: tuple[str, ...] = (),
     ) -> None:
         """Add the current attempt to `attempts`. With `avoids_node`, its node gets no other."""
         assert self.node is not None
         rules_out = (self.node,) if avoids_node else ()
-        self.attempts = self.attempts.add(Attempt(self.node, outcome, rules_out, message, route))
+        self.attempts = self.attempts.add(Attempt(self.node, outcome, rules_out, reply, route))
 
-    def abandon_attempt(self, outcome: AttemptOutcome, *, avoids_node: bool = False) -> None:
+    def abandon_attempt(
+        self, outcome: AttemptOutcome, *, avoids_node: bool = False, reply: Failed | None = None
+    ) -> None:
         """Stop waiting for the current attempt, which was sent and may have been applied."""
-        self.record_attempt(outcome, avoids_node=avoids_node)
+        self.record_attempt(outcome, avoids_node=avoids_node, reply=reply)
         if isinstance(self.request, ClientPut):
             self.request = msgspec.structs.replace(self.request, attempt=self.request.attempt + 1)
 

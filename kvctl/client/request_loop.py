@@ -22,6 +22,7 @@ passes through no extra call.
 from collections import deque
 from collections.abc import Callable, Iterable
 from threading import get_ident
+from typing import TYPE_CHECKING
 
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.environment import Environment
@@ -37,6 +38,9 @@ from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl.client.write_order import WriteOrder
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
+
+if TYPE_CHECKING:
+    from kvctl.client.primary_search import PrimarySearch
 
 SWEEP_INTERVAL_S = 0.05
 
@@ -68,6 +72,9 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         self.refresher = TopologyRefresher(self, self._transport.seed_nodes)
         self._detector = SlowNodeDetector(self, config)
         self._hedges = {}
+        timing = config.timing
+        self._detection_s = (timing.link_dead_after_ms + timing.gossip_interval_ms) / 1000
+        """The time that a node takes, at most, to notice that a peer is unreachable."""
         self.stale_reader = StaleReader(self, self._finish, config, allow_stale)
         for spec in config.nodes:
             self.add_connection(spec.name, spec.client_endpoint)
@@ -89,7 +96,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         if self.remembered is not None and not isinstance(pending, PendingHealthCheck):
             self.remembered.append(pending)
         write_order = self.router.write_order
-        if write_order.fences and write_order.hold(pending):
+        if write_order.blocked_keys and write_order.hold(pending):
             return
         if self._reads.estimate and self._reads.should_hold(pending):
             self._reads.hold(pending)
@@ -253,11 +260,18 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             self._admit_reads(now)
         if self._completed:
             self._run_callbacks()
-        if self._search is not None and self._search.waiting:  # Callbacks record the reports.
-            self._search.advance(now, self._detector.running_since)
+        if self._search is not None:  # Callbacks record the reports.
+            self._advance_search(self._search, now)
         if self.stale_reader.active:  # They wait for the topology, which a callback applies.
             self.stale_reader.advance(now)
             self._run_callbacks()
+
+    def _advance_search(self, search: PrimarySearch, now: float) -> None:
+        """Send on the requests that have their route, and the writes that waited for a retry."""
+        if search.waiting:
+            search.advance(now, self._detector.running_since)
+        if self.router.write_order.finishing:
+            self._send_held(self.router.write_order.end_finished(now + self._detection_s), now)
 
     def _open_requested_connections(self) -> None:
         now = self.monotonic()

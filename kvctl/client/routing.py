@@ -156,10 +156,12 @@ class Router:
         self._node_dcs.update(node_dcs)
         self.remote_nodes = {name for name, dc in self._node_dcs.items() if dc != self._local_dc}
 
-    def set_slow_nodes(self, nodes: Collection[str], in_flight: Iterable[Pending]) -> None:
+    def set_slow_nodes(
+        self, nodes: Collection[str], in_flight: Iterable[Pending], now: float
+    ) -> None:
         """Send new requests around these nodes, except for writes that must follow another."""
         self.detours.slow_nodes = nodes
-        self.write_order.repin(in_flight, pins_all=bool(nodes))
+        self.write_order.repin(in_flight, now, pins_all=bool(nodes))
 
     def is_remote(self, name: str) -> bool:
         """Return whether a node is known to be outside the client's data center."""
@@ -309,6 +311,9 @@ class Router:
         if pending.via is not None:
             only = self.connections.get(pending.via)
             return [] if only is None else [only]
+        if pending.attempts.unfinished is not None:
+            route = pending.attempts.route
+            return [self.connections[name] for name in route if name in self.connections]
         replicas: list[Connection] = []
         if self.topology is not None and pending.key:
             replicas = [

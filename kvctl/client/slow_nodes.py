@@ -162,7 +162,7 @@ class SlowNodeDetector:
             elif now >= suspect.due_at + BACKOFF_MAX_S:
                 del self._suspects[node]
         slow = {node for node, suspect in self._suspects.items() if now < suspect.slow_until}
-        self._loop.router.set_slow_nodes(slow, in_flight.values())
+        self._loop.router.set_slow_nodes(slow, in_flight.values(), now)
 
     def on_withdrawn(self, pending: Pending, node: str) -> None:
         """Record that the caller has stopped waiting for a request that was sent to `node`."""

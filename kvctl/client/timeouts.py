@@ -72,7 +72,9 @@ class TimeoutHandler(Dispatcher):
         paused_at, self._sweep_at = self._sweep_at, now
         unsent = set(self._reads.waiting)
         for connection in self.router.connections.values():
-            unsent.update(queued for queued in connection.unsent if not queued.attempts.unanswered)
+            unsent.update(
+                queued for queued in connection.unsent if not queued.attempts.may_be_applied
+            )
         for pending in unsent:
             pending.postpone(now - max(paused_at, pending.started_at))
         if now - paused_at > PAUSE_MIN_S:
@@ -103,7 +105,8 @@ class TimeoutHandler(Dispatcher):
         assert connection is not None
         if pending in connection.unsent:
             # The connection is not established yet. `_move_unsent` looks for another one.
-            pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+            if pending.attempts.unfinished is None:
+                pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
             return
         if pending.is_update:  # Only this node's response can still decide the outcome.
             if connection.name not in pending.attempts.late:

@@ -111,8 +111,11 @@ class RequestTrace:
         """Return the reasons for which nodes sent the request to one with more primary replicas."""
         sent = self._last_request()
         attempts = () if sent is None else sent.attempts
-        lacked_primaries = AttemptOutcome.LACKED_PRIMARIES
-        return [attempt.message for attempt in attempts if attempt.outcome is lacked_primaries]
+        return [
+            attempt.reply.message
+            for attempt in attempts
+            if attempt.reply is not None and attempt.outcome is AttemptOutcome.LACKED_PRIMARIES
+        ]
 
     def _last_request(self) -> PendingPut | PendingGet | None:
         sent = [

@@ -31,6 +31,9 @@ class UnknownAttempt:
         """The ID that the write's version has as `Sibling.request`."""
         avoided, unanswered = pending.attempts.avoided, pending.attempts.unanswered
         self.receivers = set(filter(None, (pending.node, *unanswered, *avoided)))
+        if (unfinished := pending.attempts.unfinished) is not None:
+            self.receivers.add(unfinished.coordinator)
+            avoided.discard(unfinished.coordinator)
         self.rejected_by = avoided.difference(unanswered)
         """The receivers that have replied that they did not store the write."""
         self.was_read = False

@@ -13,6 +13,7 @@ Suggested reading order:
    Gets use `read_repair`. `update` is the put of a counter or a set, and `restore` decodes the put
    of a backup's record. `scan_digests` lets a scan read one replica of each range, and
    `scan_relay` lets it read both sides of a network partition.
+   `unfinished_put` lets the client retry a put that has missed its quorum.
 6. `read_resolver`: merging the responses of replicas that disagree.
 7. `in_flight`: the request table, which delivers replies and deadlines to coordinators.
 8. `batch`, `put_batch`, `get_batch`: requests from one frame that share messages and a quorum.

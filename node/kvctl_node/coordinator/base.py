@@ -97,6 +97,9 @@ def _as_indeterminate(failed: Failed) -> Failed:
         failed.id,
         FailureKind.INDETERMINATE,
         "the key's replicas changed during the write; the write may still take effect",
+        coordinator=failed.coordinator,
+        silent=failed.silent,
+        primary_quorums=failed.primary_quorums,
     )
 
 

@@ -68,6 +68,7 @@ from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.recent_operations import RequestSubject
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.coordinator.restore import decode_restore, may_follow_another_attempt
+from kvctl_node.coordinator.unfinished_put import offer_retry
 from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError, WrongContextError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, PutDone, PutKind
@@ -346,6 +347,8 @@ class PutCoordinator(RequestCoordinator):
             self._plan,
             timed_out=self.timed_out,
         )
+        if self.origin.stored:  # A ring change has restarted the put.
+            failure = offer_retry(self.here, self._request, self._plan, prior.quorum, failure)
         self.reject(self._note_sufficient_w(failure, prior.quorum))
 
     def _write_after_read(self, prior: PriorRead, now: Instant) -> None:
@@ -624,6 +627,8 @@ class PutCoordinator(RequestCoordinator):
         failure = put_responses.replication_failure(
             self.origin.request_id, self._quorum, reads, self._plan, timed_out=self.timed_out
         )
+        if self._state in (_REPLICATING, _OVERWRITING) and not self._refused_by:
+            failure = offer_retry(self.here, self._request, self._plan, self._quorum, failure)
         self.respond(failure if reads is None else self._note_sufficient_w(failure, reads))
 
     def _note_sufficient_w(self, failure: Failed, reads: Quorum) -> Failed:

@@ -417,8 +417,9 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     """True if the node did not execute a request because of its `may_redirect` or
     `needs_primaries`. Send it to another node, or to this one without that flag."""
     primary_quorums: tuple[PrimaryQuorum, ...] = ()
-    """After a redirect for `needs_primaries`, the quorums that a coordinator has to reach. Each is
-    an array of the primary replicas, the number of them needed, and their data center, if any."""
+    """After a redirect for `needs_primaries`, or with `coordinator`, the quorums that a coordinator
+    has to reach. Each is an array of the primary replicas, the number of them needed, and their
+    data center, if any."""
     reachable: tuple[str, ...] = ()
     """In the reply to a get of the empty key with `needs_primaries`, the nodes that this one can
     coordinate with, including itself. `cause` is 7 if its disk is full."""
@@ -428,6 +429,9 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     silent: tuple[str, ...] = ()
     """The nodes that did not respond to the coordinator, if one of them could finish the
     request."""
+    coordinator: str = ""
+    """For a write with `silent`, the node that stored it. Retry the write once, with the next
+    `attempt`, on a silent node that reaches the `primary_quorums`."""
 
 
 class FailureCause(IntEnum):

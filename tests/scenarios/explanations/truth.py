@@ -93,7 +93,7 @@ class Attempt:
             for index, turn in enumerate(self.own_turns)
             for reply in turn.responses
             if getattr(reply, "message", "") == facts.error
-            and getattr(reply, "coordinator", self.coordinator) == self.coordinator
+            and getattr(reply, "coordinator", "") in ("", self.coordinator)
         )
         self.in_time = self.own_turns[: end + 1]
 

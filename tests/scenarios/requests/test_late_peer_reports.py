@@ -157,15 +157,16 @@ def test_dashboard_promises_nothing_under_random_loss():
 
 @pytest.mark.parametrize("mode", ["sloppy", "strict"])
 @pytest.mark.parametrize(
-    ("victims", "others", "fails"),
+    ("victims", "others", "is_retried"),
     [(NAMES[:2], NAMES[2:], True), (NAMES[:1], NAMES, False), (NAMES[:1], NAMES[2:], False)],
     ids=["two groups", "one node", "some links"],
 )
-def test_puts_time_out_only_if_no_redirect_avoids_it(mode, victims, others, fails):
+def test_puts_need_a_retry_only_if_no_redirect_avoids_it(mode, victims, others, is_retried):
     cluster, _ = cluster_with_slow_links(mode, victims, others)
     with cluster.client.batch(raise_errors=False) as batch:
         puts = [batch.put(f"k{number}", "v") for number in range(200)]
-    assert any(put.error for put in puts) == fails
+    assert not any(put.error for put in puts)
+    assert any(put.attempts.unfinished for put in puts) == is_retried
 
 
 def test_write_event_lists_only_the_unreachable_primary_as_away():
@@ -181,8 +182,8 @@ def test_write_event_lists_only_the_unreachable_primary_as_away():
 @pytest.mark.parametrize("mode", ["sloppy", "strict"])
 @pytest.mark.parametrize(
     ("victims", "others"),
-    [(NAMES[:2], NAMES), (NAMES[:3], NAMES), (NAMES[:1], NAMES[2:])],
-    ids=["two nodes", "three nodes", "some links"],
+    [(NAMES[:2], NAMES), (NAMES[:3], NAMES), (NAMES[:1], NAMES[2:]), (NAMES[:2], NAMES[2:])],
+    ids=["two nodes", "three nodes", "some links", "two groups"],
 )
 @pytest.mark.parametrize("hidden", [False, True])
 def test_prediction_matches_the_requests(mode, victims, others, hidden):

@@ -262,7 +262,7 @@ def test_attempt_deadline_fits_in_the_remaining_time(
 @pytest.mark.parametrize(
     ("method", "options", "code", "hint"),
     [
-        ("put", {"value": b"v"}, 4, "it is safe to retry"),
+        ("put", {"value": b"v"}, 4, "you can repeat the write"),
         ("put", {"value": b"v", "blind": True}, 4, "creates a sibling"),
         ("delete", {"blind": True}, 4, "creates a sibling"),
         ("get", {}, 3, "kvctl status"),

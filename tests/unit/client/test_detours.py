@@ -54,25 +54,25 @@ def names(connections):
     ],
 )
 def test_slow_replica_is_replaced_by_the_first_prompt_one(router, replicas, slow, preferred):
-    router.set_slow_nodes(slow, ())
+    router.set_slow_nodes(slow, (), 0.0)
     assert names(router.preferred(put(), replicas)) == preferred
 
 
 def test_substitute_is_healthy(router, replicas):
     replicas[1].mark_silent()
-    router.set_slow_nodes({"n1"}, ())
+    router.set_slow_nodes({"n1"}, (), 0.0)
     assert router.preferred(put(), replicas)[0].name == "n3"
 
 
 @pytest.mark.parametrize(("dcs", "first"), [("aba", "n3"), ("abb", "n1")])
 def test_substitute_is_in_the_same_data_center(router, replicas, dcs, first):
     router.add_node_dcs(dict(zip(names(replicas), dcs, strict=True)))
-    router.set_slow_nodes({"n1"}, ())
+    router.set_slow_nodes({"n1"}, (), 0.0)
     assert router.preferred(put(), replicas)[0].name == first
 
 
 def test_scans_and_linearizable_keys_take_no_detour(router, replicas):
-    router.set_slow_nodes({"n1"}, ())
+    router.set_slow_nodes({"n1"}, (), 0.0)
     page = PendingPage(Mock(), ClientScan(1, 0, b"", b"", 1, 0), b"", 0.0, 1.0, 1.0)
     for request in (page, put(is_linearizable=True)):
         assert router.preferred(request, replicas) == tuple(replicas)
@@ -80,7 +80,7 @@ def test_scans_and_linearizable_keys_take_no_detour(router, replicas):
 
 def test_only_a_later_write_of_the_key_follows_an_unanswered_write(router, replicas):
     earlier = put(node="n1")
-    router.set_slow_nodes({"n1"}, [earlier, get(node="n3")])
+    router.set_slow_nodes({"n1"}, [earlier, get(node="n3")], 0.0)
     assert names(router.preferred(put(), replicas)) == ["n1"]
     for request in (get(), put(b"other"), earlier):
         assert names(router.preferred(request, replicas)) == ["n2", "n3"]
@@ -91,15 +91,15 @@ def test_only_a_later_write_of_the_key_follows_an_unanswered_write(router, repli
 def test_key_stays_with_the_substitute_until_it_has_no_write_in_flight(router, replicas):
     router.write_order.pin(put())
     assert router.write_order.is_pinning is False
-    router.set_slow_nodes({"n1"}, ())
+    router.set_slow_nodes({"n1"}, (), 0.0)
     first, second = put(node="n2"), put(node="n2")
     router.write_order.pin(first)
-    router.set_slow_nodes(set(), [first, put(b"other", node="n3")])
+    router.set_slow_nodes(set(), [first, put(b"other", node="n3")], 0.0)
     assert names(router.preferred(put(b"other"), replicas)) == ["n1", "n2", "n3"]
     router.write_order.pin(second)
     first.done = True
     assert router.write_order.is_pinning and names(router.preferred(put(), replicas)) == ["n2"]
-    router.set_slow_nodes(set(), ())
+    router.set_slow_nodes(set(), (), 0.0)
     assert not router.write_order.is_pinning
     assert names(router.preferred(put(), replicas)) == ["n1", "n2", "n3"]
 
@@ -117,5 +117,5 @@ def test_redirected_write_learns_where_the_newest_one_of_its_key_is_in_flight(ro
 
 def test_detours_cost_nothing_while_no_node_is_slow(router):
     in_flight = Mock(spec=[])  # Iterating over it would raise.
-    router.set_slow_nodes(set(), in_flight)
+    router.set_slow_nodes(set(), in_flight, 0.0)
     assert not router.write_order.is_pinning

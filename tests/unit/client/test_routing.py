@@ -109,7 +109,7 @@ def test_sequential_gets_of_one_key_use_every_replica(router: Router) -> None:
 def test_substitute_for_a_slow_node_is_in_the_same_data_center(router: Router) -> None:
     first, second, third = RING.owners_of(RING.partition_of(KEY))
     router.add_node_dcs({first: "b", second: "c", third: "b"})  # The client's own has no replica.
-    router.set_slow_nodes({first}, ())
+    router.set_slow_nodes({first}, (), 0.0)
     assert router.choose_fast(make_put(PutKind.OVERWRITE), 0) is router.connections[third]
 
 

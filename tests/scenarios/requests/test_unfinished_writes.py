@@ -1,0 +1,334 @@
+"""The client's one retry of a write that a coordinator stored, but could not finish."""
+
+import pytest
+
+from kvctl.client.client import DEFAULT_TIMEOUT_S, prefer_first_replica
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
+from kvctl.extensions.simulated_cluster.network import LinkQuality
+from kvctl.transfer.writes.unknown_attempt import UnknownAttempt
+from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.coordinator.validation import RequestValidator
+from kvctl_node.errors import FailureKind, IndeterminateError
+from kvctl_node.protocol.client_messages import Failed, PutDone
+from kvctl_node.protocol.link_fault import CLIENT
+from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaPut
+from tests.scenarios.requests.test_primary_preference import DETECTION_S, Cluster, two_data_centers
+
+pytestmark = pytest.mark.slow
+
+RECOVERY_S = 8
+
+
+class CutCluster(Cluster):
+    """A cluster in which the first primary replica of the key has just been cut off."""
+
+    def __init__(self, *, is_cut=True, **options):
+        super().__init__(**options)
+        self.first, self.second, self.third = self.primaries
+        self.client.remember(100)
+        if is_cut:
+            self.cut_off_first()
+
+    def cut_off_first(self):
+        self.isolate([self.first, self.fallbacks[0]])
+
+    @property
+    def attempts(self):
+        return [(node, put.attempt) for node, put in self.puts]
+
+    def values_after_heal(self):
+        self.heal()
+        self.run_for(RECOVERY_S)
+        return sorted(self.client.get(self.key, r=3).values)
+
+    def siblings_on(self, node):
+        record = self.hosts[node].storage.get(self.ring.partition_of(self.key), self.key)
+        return decode_object(record.content).siblings
+
+
+@pytest.mark.parametrize("mode", ["sloppy", "strict"])
+@pytest.mark.parametrize("kind", ["plain", "blind", "context", "ttl"])
+def test_a_delete_after_the_retry_removes_both_attempts(kind, mode):
+    cluster = CutCluster(is_cut=False, mode=mode)
+    client, key = cluster.client, cluster.key
+    options = {
+        "plain": {},
+        "blind": {"blind": True},
+        "context": {"context": client.get(key).context},
+        "ttl": {"ttl_s": 600},
+    }[kind]
+    cluster.cut_off_first()
+    assert client.put(key, "new", **options).coordinator == cluster.second
+    assert cluster.attempts == [(cluster.first, 0), (cluster.second, 1)]
+    [(_, first), (_, retry)] = cluster.puts
+    for field in ("id", "client", "sequence", "started_ms", "expires_ms", "context"):
+        assert getattr(first, field) == getattr(retry, field)
+    client.delete(key)
+    assert cluster.values_after_heal() == []
+
+
+@pytest.mark.parametrize(("blind", "values"), [(False, [b"new"]), (True, [b"new", b"old"])])
+def test_both_attempts_are_one_version(blind, values):
+    cluster = CutCluster()
+    cluster.client.put(cluster.key, "new", blind=blind)
+    assert cluster.values_after_heal() == values
+
+
+def test_a_finished_delete_leaves_no_tombstone_beside_a_later_value():
+    cluster = CutCluster()
+    cluster.client.delete(cluster.key)
+    cluster.client.put(cluster.key, "later")
+    assert cluster.values_after_heal() == [b"later"]
+
+
+def test_the_first_attempt_stays_removed_after_a_long_partition_with_many_writes():
+    cluster = CutCluster()
+    cluster.client.put(cluster.key, "new")
+    for number in range(150):
+        cluster.client.put(cluster.key, str(number))
+    cluster.run_for(cluster.config.timing.retry_window_ms / 1000 + 5)
+    cluster.client.delete(cluster.key)
+    assert cluster.values_after_heal() == []
+
+
+def test_a_forwarder_relays_the_names_of_the_coordinator_and_the_silent_replicas():
+    cluster = CutCluster(is_cut=False)
+    cluster.tap = lambda _, __, message: type(message) is not ReplicaPut
+    reply = cluster.put(cluster.fallbacks[0], "k", "new")
+    assert isinstance(reply, Failed) and reply.coordinator in cluster.primaries
+    assert [*reply.silent] == [node for node in cluster.primaries if node != reply.coordinator]
+
+
+def test_the_retry_stays_in_the_data_center_at_level_local():
+    cluster, primaries = two_data_centers()
+    result, _ = cluster.timed_put(level="local")
+    assert [node for node, _ in cluster.puts] == list(primaries[:2])
+    assert result.failover_dc is None
+
+
+def test_no_node_can_apply_the_retry_after_the_timeout():
+    cluster = CutCluster()
+    cluster.client.put(cluster.key, "new")
+    retry = cluster.puts[-1][1]
+    latest_ms = retry.deadline_ms + cluster.config.timing.clock_skew_ms
+    assert latest_ms - retry.started_ms == pytest.approx(DEFAULT_TIMEOUT_S * 1000, rel=0.025)
+
+
+# ---------------------------------------------------------------- writes that are not retried
+
+
+def pause_the_others(cluster):
+    for node in cluster.primaries[1:]:
+        cluster.pause(node)
+
+
+def split_three_ways(cluster):
+    for node in cluster.primaries:
+        cluster.isolate([node])
+
+
+def cut_off_the_client_too(cluster):
+    cluster.cut_off_first()
+    for node in cluster.primaries[1:]:
+        cluster.driver.links.faults[CLIENT, node] = StreamFault(drop=True)
+
+
+def refuse_on_one_replica(cluster):
+    cluster.hosts[cluster.second].storage.full = True
+    cluster.cut.add((cluster.first, cluster.third))
+
+
+@pytest.mark.parametrize(
+    ("fault", "options"),
+    [
+        (pause_the_others, {}),
+        (cut_off_the_client_too, {}),
+        (refuse_on_one_replica, {}),
+        (CutCluster.cut_off_first, {"w": 3}),
+        (CutCluster.cut_off_first, {"timeout_s": 1}),
+    ],
+)
+def test_a_write_that_no_other_replica_can_finish_is_sent_once(fault, options):
+    cluster = CutCluster(is_cut=False, mode="strict")
+    fault(cluster)
+    with pytest.raises(IndeterminateError, match=r"may still take effect$") as raised:
+        cluster.client.put(cluster.key, "new", **options)
+    assert cluster.attempts == [(cluster.first, 0)]
+    assert "may still reappear" in raised.value.hint
+
+
+@pytest.mark.parametrize("operation", ["via", "increment", "set_add"])
+def test_via_counters_and_sets_keep_their_unknown_outcome(operation):
+    cluster = CutCluster(is_cut=False)
+    client, key = cluster.client, cluster.key
+    client.delete(key, w=3)
+    cluster.puts.clear()
+    cluster.tap = lambda sender, _, message: (
+        sender != cluster.first or type(message) is not ReplicaPut
+    )
+    send = {
+        "via": lambda: client.put(key, "new", via=cluster.first),
+        "increment": lambda: client.increment(key),
+        "set_add": lambda: client.set_add(key, "element"),
+    }[operation]
+    with pytest.raises(IndeterminateError):
+        send()
+    assert cluster.attempts == [(cluster.first, 0)]
+
+
+def test_a_write_that_fails_in_its_second_round_is_not_retried():
+    cluster = CutCluster(is_cut=False, mode="strict")
+    cluster.tap = lambda _, to, message: to != cluster.first or type(message) is not ReplicaPut
+    cluster.client.put(cluster.key, "missed", via=cluster.second)
+    cluster.puts.clear()
+    cluster.tap = lambda *sent: not is_replacement(sent[2])
+    with pytest.raises(IndeterminateError):
+        cluster.client.put(cluster.key, "new")
+    assert cluster.attempts == [(cluster.first, 0)]
+
+
+def is_replacement(message):
+    return type(message) is ReplicaPut and any(
+        sibling.replaces for sibling in decode_object(message.content).siblings
+    )
+
+
+# ---------------------------------------------------------------- retries that fail
+
+
+def test_a_rejected_retry_leaves_the_outcome_unknown():
+    cluster = CutCluster()
+    cluster.tap = lambda _, __, message: type(message) is not ReplicaGet
+    with pytest.raises(IndeterminateError, match=r"write quorum not met.*retry .* also failed"):
+        cluster.client.put(cluster.key, "new")
+    assert cluster.attempts[:2] == [(cluster.first, 0), (cluster.second, 1)]
+    [pending] = [pending for pending in cluster.client.remembered if pending.key]
+    attempt = UnknownAttempt(pending)
+    assert cluster.first in attempt.receivers - attempt.rejected_by
+
+
+def test_a_retry_that_is_left_unfinished_too_is_the_last():
+    cluster = CutCluster(is_cut=False)
+    cluster.tap = lambda _, __, message: type(message) is not ReplicaPut
+    with pytest.raises(IndeterminateError):
+        cluster.client.put(cluster.key, "new", timeout_s=30)
+    assert cluster.attempts == [(cluster.first, 0), (cluster.second, 1)]
+
+
+def test_a_replica_that_rejects_the_retry_passes_it_to_the_next(monkeypatch):
+    cluster = CutCluster()
+    validate = RequestValidator.validate
+
+    def reject_on_second(validator, request, now):
+        if validator._here.name == cluster.second and request.key:
+            return Failed(request.id, FailureKind.OVERLOADED, "overloaded")
+        return validate(validator, request, now)
+
+    monkeypatch.setattr(RequestValidator, "validate", reject_on_second)
+    assert cluster.client.put(cluster.key, "new").coordinator == cluster.third
+
+
+def test_three_sides_leave_the_outcome_unknown():
+    cluster = CutCluster(is_cut=False)
+    split_three_ways(cluster)
+    with pytest.raises(IndeterminateError):
+        cluster.client.put(cluster.key, "new")
+    assert [sibling.value for sibling in cluster.siblings_on(cluster.second)] == [b"old"]
+
+
+# ---------------------------------------------------------------- later writes of the key
+
+
+def test_the_next_write_follows_the_retry_until_the_nodes_have_noticed():
+    cluster = CutCluster()
+    cluster.timed_put()
+    result, took_s = cluster.timed_put()
+    assert (result.coordinator, took_s < 0.1) == (cluster.second, True)
+    cluster.heal()
+    cluster.run_for(DETECTION_S)
+    assert cluster.timed_put()[0].coordinator == cluster.first
+
+
+def test_a_write_that_begins_during_the_retry_is_applied_after_it():
+    cluster = CutCluster()
+    cluster.network.quality[cluster.second, cluster.third] = LinkQuality(delay_s=0.2)
+    with cluster.client.batch() as batch:
+        earlier = batch.put(cluster.key, "earlier")
+        while len(cluster.puts) < 2:
+            batch.wait(0.01)
+        assert not earlier.done
+        batch.put(cluster.key, "later")
+    assert cluster.values_after_heal() == [b"later"]
+
+
+def test_the_concurrent_writes_of_a_busy_key_all_succeed_in_order():
+    cluster = CutCluster()
+    with cluster.client.batch() as batch:
+        for number in range(100):
+            batch.put(cluster.key, str(number))
+            next_s = cluster.time_s + 0.05
+            batch.wait(0.05)
+            cluster.run_for(max(0, next_s - cluster.time_s))
+    assert cluster.values_after_heal() == [b"99"]
+
+
+# ---------------------------------------------------------------- the documented exceptions
+
+
+def test_the_first_attempt_returns_if_the_retry_is_only_overtaken():
+    """The third replica misses the retry, so its overwrite replaces it only in a second round."""
+    cluster = CutCluster()
+    cluster.tap = lambda _, to, message: to != cluster.third or type(message) is not ReplicaPut
+    cluster.run_for(DETECTION_S)
+    first = {"client": 9, "sequence": 1}
+    cluster.put(cluster.first, "k", "twice", **first)
+    cluster.put(cluster.second, "k", "twice", attempt=1, **first)
+    cluster.tap = None
+    assert isinstance(cluster.put(cluster.third, "k", "later"), PutDone)
+    assert [sibling.value for sibling in cluster.siblings_on(cluster.third)] == [b"later"]
+    assert cluster.values_after_heal() == [b"later", b"twice"]
+
+
+def test_a_first_attempt_with_a_replacement_dot_outlives_its_retry():
+    """A fallback node's report gives the first attempt a second dot that the others never see."""
+    cluster = CutCluster()
+    cluster.run_for(DETECTION_S)
+    cluster.tap = lambda _, to, message: to != cluster.first or type(message) is not ReplicaPut
+    cluster.put(cluster.fallbacks[0], "k", "missed", w=1)
+    first = {"client": 9, "sequence": 1}
+    cluster.put(cluster.first, "k", "twice", **first)
+    cluster.tap = None
+    assert [bool(sibling.replaces) for sibling in cluster.siblings_on(cluster.first)] == [True]
+    cluster.put(cluster.second, "k", "twice", attempt=1, **first)
+    cluster.put(cluster.second, "k", "later")
+    assert cluster.values_after_heal() == [b"later", b"twice"]
+
+
+# ---------------------------------------------------------------- a new client's first write
+
+
+def put_as_the_cli_does(cluster):
+    with cluster.driver.client("cli") as client:
+        prefer_first_replica(client, cluster.key, DEFAULT_TIMEOUT_S)
+        return client.put(cluster.key, "new").coordinator
+
+
+def test_the_key_decides_the_coordinator_of_a_new_client():
+    cluster = CutCluster(is_cut=False)
+    assert {put_as_the_cli_does(cluster) for _ in range(10)} == {cluster.first}
+    assert {node for node, _ in cluster.puts} == {cluster.first}
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause", "drop", "reset"])
+def test_a_new_client_avoids_a_first_replica_that_does_not_answer(fault):
+    cluster = CutCluster(is_cut=False)
+    if fault in ("kill", "pause"):
+        getattr(cluster, fault)(cluster.first)
+    else:
+        cluster.driver.links.faults[cluster.first, CLIENT] = StreamFault(**{fault: True})
+    cluster.run_for(DETECTION_S)
+    for _ in range(5):
+        began_s = cluster.time_s
+        put_as_the_cli_does(cluster)
+        assert cluster.time_s - began_s < 1
+    assert cluster.first not in {node for node, _ in cluster.puts}
