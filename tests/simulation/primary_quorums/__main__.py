@@ -3,7 +3,9 @@
 import argparse
 import sys
 
+from tests.simulation.primary_quorums.fault_starts import draw_start, run_start
 from tests.simulation.primary_quorums.faults import draw_scenario
+from tests.simulation.primary_quorums.own_writes import draw_splits, run_splits
 from tests.simulation.primary_quorums.rule import find_violations
 
 COMMAND = "python -m tests.simulation.primary_quorums"
@@ -17,10 +19,16 @@ def main() -> int:
     options = parser.parse_args()
     failed = 0
     for seed in range(options.start, options.start + options.seeds):
-        scenario = draw_scenario(seed)
-        if violations := find_violations(scenario):
+        scenario, start, splits = draw_scenario(seed), draw_start(seed), draw_splits(seed)
+        results = [
+            (scenario, find_violations(scenario)),
+            (start, run_start(start).violations),
+            (splits, run_splits(splits).violations),
+        ]
+        if failures := [(case, violations) for case, violations in results if violations]:
             failed += 1
-            print(scenario, *violations, sep="\n  ")
+            for case, violations in failures:
+                print(case, *violations, sep="\n  ")
             print(f"replay: {COMMAND} --start {seed} --seeds 1", flush=True)
     print(f"{options.seeds} seeds, {failed} failed")
     return 1 if failed else 0
