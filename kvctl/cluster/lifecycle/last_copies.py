@@ -155,23 +155,38 @@ class _Stores:
     def have_same_hashes(self, discarded: Sequence[str], remaining: Sequence[str]) -> bool:
         """Return True if each range of `discarded` has the same Merkle hash on a remaining node.
 
-        A tree covers neither corrupt records nor those that a node holds for other nodes.
+        A tree covers neither corrupt records nor those that a node holds for other nodes. A write
+        between two queries makes the hashes of its range differ, so the comparison is repeated for
+        as long as that proves more ranges.
         """
         sound = [name for name, node in self.snapshots.items() if not node.storage.corrupt_sstables]
         if not all(name in sound and not self.snapshots[name].hints for name in discarded):
             return False
-        unmatched: RangeHashes = set()
+        remaining = [name for name in remaining if name in sound]
+        unproven = set(range(self._state.config.partitions))
         with AdminClient(self._state.directory, self._state.config) as nodes:
-            changes = nodes.broadcast(CHANGES, discarded)
-            for name in discarded:
-                hashes = self._query_hashes(nodes, name)
-                if hashes is None or name not in changes or not changes[name].clean:
+            while unproven:
+                unmatched = self._unmatched_ranges(nodes, discarded, remaining)
+                if unmatched is None or unproven <= unmatched:
                     return False
-                unmatched |= hashes
-            for name in remaining:
-                if unmatched and name in sound:
-                    unmatched -= self._query_hashes(nodes, name) or set()
-        return not unmatched
+                unproven &= unmatched
+        return True
+
+    def _unmatched_ranges(
+        self, nodes: AdminClient, discarded: Sequence[str], remaining: Sequence[str]
+    ) -> set[int] | None:
+        """Return the ranges whose hash no remaining node has, or None if hashes prove nothing."""
+        unmatched: RangeHashes = set()
+        changes = nodes.broadcast(CHANGES, discarded)
+        for name in discarded:
+            hashes = self._query_hashes(nodes, name)
+            if hashes is None or name not in changes or not changes[name].clean:
+                return None
+            unmatched |= hashes
+        for name in remaining:
+            if unmatched:
+                unmatched -= self._query_hashes(nodes, name) or set()
+        return {partition for partition, _ in unmatched}
 
     def _query_hashes(self, nodes: AdminClient, name: str) -> RangeHashes | None:
         """Return the hashes in a node's Merkle tree, or None if the tree is not available."""
