@@ -10,7 +10,8 @@ from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl_node.protocol.admin_messages import AdminCommand, StorageProgress, StorageRequest
 
-POLL_INTERVAL_S = 0.02
+POLL_INTERVAL_S = 0.2
+FIRST_POLL_INTERVAL_S = 0.02
 
 
 def run_storage_command(
@@ -40,7 +41,7 @@ def run_storage_command(
             if not progress.done
         }
 
-    for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
+    for _ in poll(timeout_s, every_s=POLL_INTERVAL_S, first_s=FIRST_POLL_INTERVAL_S):
         if requests := unfinished():
             latest.update(admin.query(requests, command))
         if not unfinished():

@@ -52,6 +52,8 @@ _MORE_TIME = Remedy(
 )
 _REQUEST_TIMEOUT_S = 0.5
 _POLL_INTERVAL_S = 0.05
+_STREAMING_POLL_INTERVAL_S = 0.2
+"""The interval that a wait for a rebuild or a join grows to, because each round delays clients."""
 
 
 class Unmet(NamedTuple):
@@ -90,13 +92,15 @@ def wait_for(
         condition = replacement or parse_condition(text, config.names)
         with AdminClient(directory, config, timeout_s=min(_REQUEST_TIMEOUT_S, timeout_s)) as nodes:
             while True:
-                age_s = time.monotonic() - started_s
+                age_s, pause_s = time.monotonic() - started_s, _POLL_INTERVAL_S
                 awaits_probes = awaits_probes and age_s < timeout_s and _has_old_probe(nodes, age_s)
                 if not awaits_probes:
                     if not (missing := condition(nodes)):
                         return time.monotonic() - started_s
                     streaming = _active_streaming(nodes, config) if missing.awaits_streaming else []
                     show_slowest(streaming, show_progress)
+                    if streaming:
+                        pause_s = min(max(pause_s, age_s / 10), _STREAMING_POLL_INTERVAL_S)
                     if age_s >= timeout_s:  # Not the current time, which may follow a Ctrl-Z.
                         is_recovery = text.strip() in ("converged", "hints=0")
                         raise WaitTimeoutError(
@@ -105,7 +109,7 @@ def wait_for(
                             f"{timeout_clause(directory) if is_recovery else ''}",
                             hint=missing.hint,
                         )
-                time.sleep(poll_interval_s(_POLL_INTERVAL_S, len(config.nodes)))
+                time.sleep(poll_interval_s(pause_s, len(config.nodes)))
                 newest = directory.load()
                 if newest.nodes != config.nodes:
                     config = newest
