@@ -352,7 +352,7 @@ class MemoryStorageEngine:
         self._pending.clear()
         self._pending_metadata.clear()
 
-    def maintain(self) -> bool:
+    def maintain(self, clients_until_s: float = 0.0) -> bool:
         return False
 
     def stats(self) -> StorageStats:

@@ -61,11 +61,16 @@ from kvctl_node.protocol.peer_messages import (
     PeerMessage,
     Ping,
     PingAck,
+    RelayedPut,
     ReplicaPuts,
 )
 from kvctl_node.protocol.repair_messages import ExpiringRepairMessage
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 from kvctl_node.replication.replica.authority import MemberStatus, Refusal
+
+_KEY_REQUESTS = (ClientGet, ClientPut)
+_CLIENT_WORK = DATA_PATH_MESSAGES | {Forward, RelayedPut}
+"""The peer messages that show that a client is waiting."""
 
 
 class Node:
@@ -98,6 +103,8 @@ class Node:
         """The request tracer, which records spans while it is `active`."""
         self.meter = parts.requests.meter
         """The counts of the responses to clients."""
+        self.clients = parts.clients
+        """Whether the node has clients, to which its background work gives way."""
         self._fence = EpochFence(parts.ring, parts.consensus)
         self.timers = Timers(parts, self._on_peer_lost)
         self.drain = Drain(parts)
@@ -388,6 +395,8 @@ class Node:
             return
         if frame.ring_epoch != ring.epoch:
             messages = self._fence.admit(frame)
+        if messages and type(messages[0]) in _CLIENT_WORK:
+            self.clients.latest_s = now.monotonic_s
         if self.tracer.active:
             messages = self.tracer.on_messages(sender, messages, now, self._dispatch)
         if len(messages) > 1:  # Messages in a frame may be handled in any order.
@@ -499,6 +508,8 @@ class Node:
             requests = self._reject_data_requests(client, requests, self._refusal, now)
         elif self._clock.is_disputed:
             requests = self._reject_data_requests(client, requests, Refusal.DISPUTED_CLOCK, now)
+        if requests and isinstance(requests[0], _KEY_REQUESTS):
+            self.clients.latest_s = now.monotonic_s
         puts: list[ClientPut] = []
         gets: list[ClientGet] = []
         for request in requests:

@@ -9,6 +9,7 @@ engine each have a real implementation and a simulated one.
 * `storage`: the storage engine and its records. Re-exported here.
 * `outbox`: the messages and events that a turn produces.
 * `admin_commands`: the registry of admin commands.
+* `pacing`: the rule by which the core's and the storage's background work gives way to clients.
 """
 
 from kvctl_node.ports.clock_and_input import Arrivals, Clock, Instant

@@ -301,10 +301,11 @@ class StorageEngine(InspectableStore, Protocol):
     def commit(self) -> None:
         """Make the turn's writes durable. On `StorageError`, the process must exit."""
 
-    def maintain(self) -> bool:
+    def maintain(self, clients_until_s: float = ...) -> bool:
         """Do a bounded amount of background maintenance. Return True if more work is ready.
 
-        On `StorageError`, the process must exit.
+        Work that can wait is paced until the monotonic time `clients_until_s` (see `pacing`). On
+        `StorageError`, the process must exit.
         """
 
     def stats(self) -> StorageStats: ...

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 PROTOCOL_VERSION = 5
 """The version of the frames between clients and nodes."""
-PEER_PROTOCOL_VERSION = 7
+PEER_PROTOCOL_VERSION = 8
 """The version of the frames between nodes. Raise it in a release that changes a peer message."""
 
 REASONS = ("empty", "version", "oversized", "truncated", "unknown_message", "malformed")

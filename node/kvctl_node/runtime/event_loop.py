@@ -157,7 +157,7 @@ class EventLoop:
             )
         if core.timers.has_polled:
             # If maintenance has work left, the next turn starts immediately and continues it.
-            core.timers.poll_requested = storage.maintain()
+            core.timers.poll_requested = storage.maintain(core.clients.until_s)
         self.turns += 1
 
     def _commit(self) -> None:

@@ -14,7 +14,7 @@ The implementation is `engine.SqliteStorageEngine`, and its contract is
    coordinator can send its replica writes before the sync.
 3. A full memtable is frozen together with its commit log segment. A background thread
    (`background_jobs`) writes it to a new SSTable in key order, one block at a time
-   (`sstable.writer`).
+   (`sstable.writer`). It pauses between steps while the node has clients (`step_pacer`).
 4. `sstable.table_set` installs the SSTable: one transaction adds it and its Bloom filter to the
    manifest. `maintenance` then releases the memtable and deletes its log segment in slices.
 5. `compaction` merges SSTables of similar size and keeps the newest version of each key.

@@ -7,6 +7,7 @@ process if `commit` raises, and call `maintain` afterward. A turn's writes becom
 atomically.
 """
 
+import math
 import os
 import sqlite3
 import time
@@ -47,6 +48,8 @@ SEGMENT_BYTES_FACTOR = 4
 """A log segment is closed at this multiple of the memtable limit even if its memtable is small, so
 that repeatedly overwriting one key cannot make the log grow without bound.
 """
+PACED_FILL_MAX = 0.5
+"""A flush is paced only until the next memtable is this full."""
 PARTITIONS_KEY = "storage.partitions"
 """Metadata key for the number of token ranges that the directory was created with."""
 
@@ -377,10 +380,13 @@ class SqliteStorageEngine:
         if on_step is not None:
             on_step(CrashPoint.COMMIT_NOTED)
         self.commit_durations_s = self.commit_durations_s[1], time.monotonic() - began_s
-        limit = self._config.memtable_bytes
-        log_limit = SEGMENT_BYTES_FACTOR * limit
-        if self._active.memory_bytes >= limit or self._log.segment_bytes >= log_limit:
+        if self._is_filled_to(self._config.memtable_bytes):
             self._rotate(self._log.last_sequence)
+
+    def _is_filled_to(self, size_bytes: float) -> bool:
+        """Return whether the active memtable, or its log segment in proportion, has this size."""
+        log_bytes = SEGMENT_BYTES_FACTOR * size_bytes
+        return self._active.memory_bytes >= size_bytes or self._log.segment_bytes >= log_bytes
 
     def _sync_log(self) -> None:
         try:
@@ -412,7 +418,7 @@ class SqliteStorageEngine:
 
     # ------------------------------------------------------------ maintenance
 
-    def maintain(self) -> bool:
+    def maintain(self, clients_until_s: float = -math.inf) -> bool:
         """Run a bounded slice of maintenance. Return True if more work is ready.
 
         A full disk does not raise an error. It is reported in `stats().background_error`, and the
@@ -426,7 +432,23 @@ class SqliteStorageEngine:
         # Wait for earlier flushes, so that a requested flush never causes backpressure.
         if self._flush_through >= self._active.segment and not self._frozen:
             self.freeze_memtable()
+        paced_until_s = clients_until_s if self._has_space else -math.inf
+        self.maintenance.pace(paced_until_s, flush_can_wait=self._flush_can_wait())
         return self.maintenance.run_slice()
+
+    def _flush_can_wait(self) -> bool:
+        """Return whether a slower flush would still leave the writes far from being rejected.
+
+        A paced flush loses at most a third of the time that a memtable takes to fill. If flushes
+        can keep up, that may freeze a second memtable, but not a third.
+        """
+        config = self._config
+        return (
+            len(self._frozen) == 1
+            and config.frozen_memtables_max > 2
+            and not config.database_bytes_max
+            and not self._is_filled_to(PACED_FILL_MAX * config.memtable_bytes)
+        )
 
     @property
     def last_sequence(self) -> int:

@@ -28,6 +28,9 @@ burst of writes fast. A long run costs no more per record than a short one. Larg
 compaction in the same way: Balmau et al., "SILK: Preventing Latency Spikes in Log-Structured Merge
 Key-Value Stores", USENIX ATC 2019.
 
+**Pacing.** While the node has clients, flushes and compactions pause between their steps
+(`step_pacer`), unless they are falling behind. Syncs and rewrites never do.
+
 **Corruption.** A corrupt SSTable is quarantined, and only newer SSTables are still compacted. It is
 *rewritten* immediately, which reveals the unreadable parts and proves that there is
 space for the result. If data was lost, the result is discarded and `corrupt_partitions` reports the
@@ -37,6 +40,7 @@ it is replaced, and goes to `lost+found` (`set_aside`).
 """
 
 import logging
+import math
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, suppress
@@ -58,6 +62,7 @@ from kvctl_node.storage.sstable.intact_blocks import locate_intact_blocks
 from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.table_set import TableSet
 from kvctl_node.storage.sstable.writer import flush
+from kvctl_node.storage.step_pacer import StepPacer
 
 CHECKPOINT_BYTES = 2 * 1024 * 1024
 """The WAL size that triggers a checkpoint, which is the longest stall under sustained writes.
@@ -69,6 +74,7 @@ QUIET_S = 2.0
 """Compaction starts once no memtable has filled for this long."""
 COMPACTION_BACKLOG_FACTOR = 3
 """A run with this multiple of the minimum number of SSTables is compacted even under write load."""
+_BATCH_STEPS = (CrashPoint.FLUSH_BATCH_WRITTEN, CrashPoint.COMPACTION_BATCH_WRITTEN)
 
 logger = logging.getLogger("kvctl_node.storage")
 
@@ -99,7 +105,8 @@ class Maintenance:
         self._free_bytes = free_bytes
         self._on_step = on_step
         self._on_abandoned = on_abandoned
-        self._quiet_at_s = float("-inf")
+        self._flush_pacer, self._compaction_pacer = StepPacer(), StepPacer()
+        self._quiet_at_s = -math.inf
         self._backlog_ended_s: float | None = None
         self._compact_through = 0
         """The last segment of a requested compaction that has not started, or 0."""
@@ -125,6 +132,15 @@ class Maintenance:
             return self.jobs.run_inline("commit log cleanup", self._delete_from_log)
         return False
 
+    def pace(self, until_s: float, *, flush_can_wait: bool) -> None:
+        """Make the jobs that can wait pause between their steps, until a monotonic time.
+
+        A compaction cannot wait if SSTables are piling up, or if a rewrite is waiting for it.
+        """
+        self._flush_pacer.until_s = until_s if flush_can_wait else -math.inf
+        is_urgent = self._due_rewrite() or self._due_run(COMPACTION_BACKLOG_FACTOR)
+        self._compaction_pacer.until_s = -math.inf if is_urgent else until_s
+
     def stop(self) -> None:
         """Abort all jobs, and delete the unused files that the next start would set aside."""
         unused = {*self._obsolete_files}
@@ -149,6 +165,17 @@ class Maintenance:
         """Abort the background job if the engine is stopping, and otherwise report the step."""
         self.jobs.raise_if_stopping()
         self._on_step(point)
+
+    def _paced_steps(self, pacer: StepPacer) -> OnStep:
+        """Return the step hook for a job that begins now, which may pause after each batch."""
+
+        def on_step(point: CrashPoint) -> None:
+            self._on_background_step(point)
+            if point in _BATCH_STEPS:
+                pacer.after_step()
+
+        pacer.begin()
+        return on_step
 
     # ------------------------------------------------------------ write-ahead log
 
@@ -194,9 +221,8 @@ class Maintenance:
 
     def _flush(self, memtable: Memtable) -> SSTable:
         tables, bits = self._tables, self._config.bloom_bits_per_key
-        return flush(
-            tables.directory, memtable, next(tables.new_ids), bits, self._on_background_step
-        )
+        on_step = self._paced_steps(self._flush_pacer)
+        return flush(tables.directory, memtable, next(tables.new_ids), bits, on_step)
 
     @property
     def backlog_ended_ms_ago(self) -> int | None:
@@ -274,13 +300,16 @@ class Maintenance:
         run = self._requested_run() or self._due_run(1 if is_quiet else COMPACTION_BACKLOG_FACTOR)
         self._compact_through = 0
         if run and not self.is_merging:
-            self.jobs.submit("compaction", partial(self._merge, run, []), self._on_merged)
+            self.jobs.submit("compaction", partial(self._compact, run), self._on_merged)
+
+    def _compact(self, run: Sequence[SSTable]) -> CompactionResult:
+        return self._merge(run, [], self._paced_steps(self._compaction_pacer))
 
     def _rewrite(self, corrupt: SSTable, older_tables: Sequence[SSTable]) -> CompactionResult:
         """Locate the intact blocks, which rarely needs disk space, and rewrite the SSTable."""
         if not corrupt.intact_blocks:
             locate_intact_blocks(corrupt, self._require_space)
-        result = self._merge([corrupt], older_tables)
+        result = self._merge([corrupt], older_tables, self._on_background_step)
         if result.lost_partitions and corrupt.lost_found_entry is not None:
             with ExitStack() as cleanup:
                 cleanup.callback(result.table.path.unlink)
@@ -309,14 +338,14 @@ class Maintenance:
                 f"not enough disk space: the new SSTable needs {needed_bytes} bytes"
             )
 
-    def _merge(self, run: Sequence[SSTable], older_tables: Sequence[SSTable]) -> CompactionResult:
+    def _merge(
+        self, run: Sequence[SSTable], older_tables: Sequence[SSTable], on_step: OnStep
+    ) -> CompactionResult:
         """Merge SSTables if the disk has space for the output. Runs in a background thread."""
         self._require_space(_total_bytes(run))
         tables, bits = self._tables, self._config.bloom_bits_per_key
         table_id = next(tables.new_ids)
-        return compact(
-            tables.directory, run, older_tables, table_id, bits, self._on_background_step
-        )
+        return compact(tables.directory, run, older_tables, table_id, bits, on_step)
 
     def _on_merged(self, merged: CompactionResult) -> None:
         """Install the output of a compaction, or discard it if an input was partly unreadable."""

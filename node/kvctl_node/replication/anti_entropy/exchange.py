@@ -14,6 +14,8 @@ ends as `interrupted`, and the next exchange starts again from the root.
 The pause in a background exchange is longer than any write can take, so keys that differed only
 because of a write in flight are equal by the second comparison.
 
+While either node has clients, a step lists a third as many keys (`kvctl_node.ports.pacing`).
+
 In slow motion, listings carry no records, and the differing keys are merged in small batches.
 
 A node whose disk is full still sends its records. That completes an exchange that streams from it.
@@ -32,6 +34,7 @@ from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.errors import CorruptRecordError, ProtocolError
 from kvctl_node.ports import Instant, Record
 from kvctl_node.ports.outbox import KEYS_NAMED_MAX
+from kvctl_node.ports.pacing import paced_size
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.repair_messages import (
     MerkleKeys,
@@ -67,6 +70,8 @@ BRANCHES_PER_QUERY = 8
 SPARSE_KEYS_MAX = 32
 """Up to this many keys, listing a partition costs less than comparing its 64 leaf hashes."""
 PAGES_IN_FLIGHT_MAX = 16
+PACED_ROUND_TRIP_MAX_S = 0.02
+"""On a slower link, small steps would only add round trips, and no client would notice a gain."""
 KEYS_PER_REPAIR_BATCH = 256
 """Batches are large because every message waits for a turn on a busy node."""
 RECHECK_KEYS_MAX = 20_000
@@ -115,6 +120,9 @@ class Exchange:
         )
         self._speed = Speedometer()
         self._throttle: Throttle | None = None
+        self._peer_has_clients = False
+        self._round_trip_s = math.inf
+        """The shortest time in which the peer has responded."""
         self.is_advancing = False
         """Whether the peer has responded since the exchange began or last timed out."""
         self._runner = TaskRunner(context.outbox, context.config.timing.replica_timeout_ms)
@@ -247,14 +255,16 @@ class Exchange:
         self._level = "keys"
         pages = deque((partition, b"") for partition in partitions if leaves[partition])
         while pages:
-            taken = [pages.popleft() for _ in range(min(len(pages), PAGES_IN_FLIGHT_MAX))]
-            keys_max = KEYS_EXAMINED_MAX // len(taken)
+            pages_max = self._step_size(PAGES_IN_FLIGHT_MAX)
+            taken = [pages.popleft() for _ in range(min(len(pages), pages_max))]
+            keys_max = KEYS_EXAMINED_MAX * pages_max // PAGES_IN_FLIGHT_MAX // len(taken)
             requests = [
                 self._build_page_request(index, leaves[index], start, keys_max)
                 for index, start in taken
             ]
             replies = yield from self._request(requests, MerkleKeysReply)
             for request, reply in zip(requests, replies, strict=True):
+                self._peer_has_clients = reply.has_clients
                 if reply.is_partial:
                     self._skipped.add(request.partition)
                 # If the peer has more keys, its reply may cover less than the requested range.
@@ -266,6 +276,13 @@ class Exchange:
             yield from self._process_listings(replies)
             self._progress.on_waiting(())
         self._progress.on_listed(())
+
+    def _step_size(self, full_size: int) -> int:
+        """Return the size of the next step, which is smaller if it could hold up clients."""
+        context, now_s = self._context, self._runner.now.monotonic_s
+        has_clients = self._peer_has_clients or context.clients.is_active(now_s)
+        is_paced = has_clients and self._round_trip_s <= PACED_ROUND_TRIP_MAX_S
+        return paced_size(full_size) if is_paced and not context.pacing.is_on else full_size
 
     def _build_page_request(
         self, partition: int, leaves: int, start: bytes, keys_max: int
@@ -321,10 +338,12 @@ class Exchange:
         """Pause, and then repair the deferred keys that still differ."""
         if self._recheck_keys:
             yield self._runner.now.monotonic_s + self._context.config.repair.recheck_pause_ms / 1000
-        for batch in _chunks(self._recheck_keys, KEYS_PER_REPAIR_BATCH):
+        keys = iter(self._recheck_keys)
+        while batch := list(islice(keys, self._step_size(KEYS_PER_REPAIR_BATCH))):
             entries = tuple((key, self._digest(key)) for key in batch)
             request = MerkleKeys(self._context.outbox.next_id(), -1, 0, b"", None, entries, 0)
             [reply] = yield from self._request([request], MerkleKeysReply)
+            self._peer_has_clients = reply.has_clients
             differing = self._differing_keys(dict(reply.entries))
             self._differing += len(differing)
             yield from self._repair_at_pace(differing, set(), len(batch))
@@ -502,7 +521,8 @@ class Exchange:
             received: Mapping[Awaited, A] = yield from runner.wait_for(
                 {(peer, message.id) for message in pending}, expected
             )
-            self.is_advancing = bool(received)
+            self.is_advancing, waited_s = bool(received), runner.now.monotonic_s - sent_s
+            self._round_trip_s = min(self._round_trip_s, waited_s)
             responses.update(
                 {message_id: response for (_, message_id), response in received.items()}
             )
@@ -512,7 +532,7 @@ class Exchange:
                 runner.now.monotonic_s,
                 keys=max(sum(map(_count_keys, pending)), sum(map(_count_keys, received.values()))),
                 size_bytes=size_bytes,
-                waited_s=runner.now.monotonic_s - sent_s,
+                waited_s=waited_s,
             )
             if runner.now.monotonic_s >= expires_s and any(map(_has_records, responses.values())):
                 raise _EndedEarlyError(f"{peer} responded too late")

@@ -16,6 +16,7 @@ import msgspec
 from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.ports.pacing import ClientActivity
 from kvctl_node.replication.anti_entropy.pacing import ExchangePacing
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active_ring import ActiveRing
@@ -85,3 +86,4 @@ class ExchangeContext(msgspec.Struct, frozen=True):
     outbox: Outbox
     rate: RepairRateLimiter
     pacing: ExchangePacing
+    clients: ClientActivity

@@ -12,6 +12,7 @@ import msgspec
 from kvctl_node.errors import CorruptRecordError, ProtocolError
 from kvctl_node.ports import Instant, Record
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.ports.pacing import ClientActivity
 from kvctl_node.protocol.repair_messages import (
     MerkleKeys,
     MerkleKeysReply,
@@ -42,6 +43,7 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
     outbox: Outbox
     pair_with: Callable[[str], PairTree]
     """A function that returns the tree shared with a peer."""
+    clients: ClientActivity
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {
@@ -123,7 +125,12 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             ):
                 copies.append((key, record.content, record.recent))
         reply = MerkleKeysReply(
-            message.id, tuple(differing), end, copies=tuple(copies), is_partial=is_partial
+            message.id,
+            tuple(differing),
+            end,
+            copies=tuple(copies),
+            is_partial=is_partial,
+            has_clients=self.clients.is_active(now.monotonic_s),
         )
         self.outbox.send(sender, reply)
 

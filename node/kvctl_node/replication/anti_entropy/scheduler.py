@@ -31,6 +31,7 @@ from kvctl_node.config.node_order import sort_names
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
+from kvctl_node.ports.pacing import ClientActivity
 from kvctl_node.protocol.admin_messages import ComparisonRow, is_notable
 from kvctl_node.protocol.events import KeysRepaired, MerkleBuilt, MerkleRound
 from kvctl_node.protocol.repair_messages import MerkleKeysReply, MerkleReply, RepairKeysReply
@@ -82,6 +83,7 @@ class AntiEntropyScheduler:
         quarantine: Quarantine,
         handoff: HintedHandoff,
         slow_motion: SlowMotion,
+        clients: ClientActivity,
     ) -> None:
         self._config = config.repair
         self._ring = ring
@@ -100,8 +102,10 @@ class AntiEntropyScheduler:
         self._slow_motion = slow_motion
         self._meter = StreamingMeter(ring, replica)
         self._pacing = ExchangePacing(slow_motion, self._meter)
-        self._context = ExchangeContext(config, ring, replica, liveness, outbox, rate, self._pacing)
-        self._responder = AntiEntropyResponder(ring, replica, outbox, self.pair_with)
+        self._context = ExchangeContext(
+            config, ring, replica, liveness, outbox, rate, self._pacing, clients
+        )
+        self._responder = AntiEntropyResponder(ring, replica, outbox, self.pair_with, clients)
         self._pairs: dict[str, PairTree] = {}
         self._partners = self._find_partners()
         self._running: dict[str, Exchange] = {}

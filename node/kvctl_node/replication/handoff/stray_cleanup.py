@@ -27,6 +27,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, Position, Record
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.ports.pacing import ClientActivity, paced_size
 from kvctl_node.protocol.events import CopiesBroughtHome
 from kvctl_node.protocol.repair_messages import HomeCopies, HomeHeld
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
@@ -65,6 +66,7 @@ class StrayCleanup:
         liveness: PeerLiveness,
         outbox: Outbox,
         timing: TimingConfig,
+        clients: ClientActivity,
     ) -> None:
         self._ring = ring
         self._replica = replica
@@ -73,6 +75,7 @@ class StrayCleanup:
         self._outbox = outbox
         self._timing = timing
         self._liveness = liveness
+        self._clients = clients
         self._candidates: dict[bytes, int] = {}
         """The partition of each key that may be a stray."""
         self._cursor: Position | None = None
@@ -146,7 +149,10 @@ class StrayCleanup:
             self._cursor = None
             return
         start = max(cursor, Position(first, b""))
-        page = read_page(self._storage, start, stop, keys_max=BATCH_KEYS, bytes_max=BATCH_BYTES_MAX)
+        keys_max, bytes_max = BATCH_KEYS, BATCH_BYTES_MAX
+        if self._clients.is_active(self._runner.now.monotonic_s):
+            keys_max, bytes_max = paced_size(keys_max), paced_size(bytes_max)
+        page = read_page(self._storage, start, stop, keys_max=keys_max, bytes_max=bytes_max)
         is_queued = self._handoff.requeue_orphans(page.entries, self._runner.now)
         self._needs_rescan |= page.corrupt or not is_queued
         self._cursor = page.next or Position(stop, b"")

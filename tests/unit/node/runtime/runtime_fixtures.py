@@ -16,6 +16,7 @@ from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Outbox
+from kvctl_node.ports.pacing import ClientActivity
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, QuorumSet
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.events import NodeEvent, ScreeningStarted
@@ -109,6 +110,7 @@ class EchoNode:
         self.trace = trace
         self.outbox = Outbox()
         self.meter = RequestMeter(self.outbox)
+        self.clients = ClientActivity()
         self.timers = SimpleNamespace(poll_requested=False, has_polled=True, next_poll_s=0.0)
         self.timers.next_s = lambda: self.due_s
         self.tracer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000), Mock())
@@ -175,8 +177,9 @@ class FakeStorage:
     def sync(self) -> None:
         self.trace.append("sync")
 
-    def maintain(self) -> bool:
+    def maintain(self, clients_until_s: float) -> bool:
         self.trace.append("maintain")
+        self.clients_until_s = clients_until_s
         return self.housekeeping_waits
 
     def set_metadata(self, name: str, value: bytes) -> None:

@@ -232,6 +232,12 @@ def test_pending_maintenance_runs_in_an_immediate_next_turn(rig: Rig) -> None:
     assert rig.loop.wait_ms() == 1000
 
 
+def test_maintenance_learns_until_when_the_node_has_clients(rig: Rig) -> None:
+    rig.node.clients.latest_s = 7.0
+    rig.loop.turn(0)
+    assert rig.storage.clients_until_s == pytest.approx(7.1)
+
+
 def test_latency_includes_the_commit(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = ManualClock()
     rig = Rig(clock)
