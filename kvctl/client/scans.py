@@ -21,9 +21,7 @@ can fail it or leave gaps.
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from heapq import nsmallest
 from itertools import chain
-from operator import attrgetter
 from typing import NamedTuple, cast
 
 from kvctl.client.batch import Batch
@@ -50,7 +48,6 @@ BULK_PAGE_FILL = 0.9
 """The share of its limit that a bulk page aims for. The rest absorbs random variation."""
 BULK_PAGE_BYTES = 768 * 1024
 """The size that a bulk page aims for, which is a little less than a replica sends at most."""
-SORTED_PAGE_RECORDS = 32
 OTHER_COORDINATORS_MAX = 3
 """Nodes to try in search of a larger side of a partition. Each may cost a request timeout."""
 
@@ -339,16 +336,3 @@ def pages_of[RecordT](
         results.scan.allows_digests = not every_replica
         return cast("Iterator[Sequence[RecordT]]", results.remaining_pages())
     return ([result] for result in results)
-
-
-def sorted_pages[RecordT](
-    pages: Iterable[Sequence[RecordT]], limit: int | None = None
-) -> Iterator[Sequence[RecordT]]:
-    """Read all pages, and yield their records in key order, or only the first `limit` of them.
-
-    No more than `limit` records are kept in memory, besides the page that is being read.
-    """
-    unsorted, by_key = chain.from_iterable(pages), attrgetter("key")
-    records = sorted(unsorted, key=by_key) if limit is None else nsmallest(limit, unsorted, by_key)
-    for first in range(0, len(records), SORTED_PAGE_RECORDS):
-        yield records[first : first + SORTED_PAGE_RECORDS]

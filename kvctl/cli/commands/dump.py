@@ -12,7 +12,7 @@ from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target
 from kvctl.cli.registration import command
 from kvctl.cli.target_client import connect
 from kvctl.client.batch_protocols import KeyRecord
-from kvctl.client.scans import pages_of, sorted_pages
+from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
@@ -36,7 +36,7 @@ def dump(
     prefix: Prefix = b"",
     *,
     r: ReadQuorum = None,
-    sort: Annotated[bool, "Sort records by key (in memory) so that dumps can be compared."] = False,
+    sort: Annotated[bool, "Sort records by key, so that dumps can be compared."] = False,
     format: Annotated[
         Literal["jsonl", "csv"],
         "Output format: `jsonl` writes one JSON record per line, and `csv` writes the columns "
@@ -83,6 +83,8 @@ def dump(
             run.out.content(csv_dump.header_row())
         pages = chain(first, pages)
         if sort:
+            from kvctl.transfer.key_sort import sorted_pages  # noqa: PLC0415 - keeps startup fast
+
             pages = sorted_pages(pages)
         for page in pages:
             with run.out.batched():

@@ -8,7 +8,7 @@ from kvctl.cli.registration import command, validates
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import format_content
 from kvctl.client.results import GetResult, plain_value
-from kvctl.client.scans import pages_of, sorted_pages
+from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.schemas.data import CountDocument
@@ -40,8 +40,8 @@ def scan(
 ) -> ExitCode:
     """List keys and values, optionally by prefix.
 
-    Keys are streamed in token order, so memory use stays bounded. --sort holds the listing in
-    memory instead, or with --limit, only the first N keys of the sorted listing.
+    Keys are streamed in token order, so memory use stays bounded. --sort first collects the
+    listing, in a temporary file if it is large. With --limit, it prints the first N sorted keys.
 
     Deleted keys are omitted. Keys that have siblings (conflicting versions) are listed without a
     value, and make the exit code 6 unless you ask only for keys or their number. A set is shown as
@@ -66,7 +66,12 @@ def scan(
         results = client.scan(
             prefix, keys_only=keys_only, limit=None if sort else limit, r=r, via=via, gaps=gaps
         )
-        for page in sorted_pages(pages_of(results), limit) if sort else pages_of(results):
+        pages = pages_of(results)
+        if sort:
+            from kvctl.transfer.key_sort import sorted_pages  # noqa: PLC0415 - keeps startup fast
+
+            pages = sorted_pages(pages, limit)
+        for page in pages:
             found += len(page)
             if not count:
                 with run.out.batched():

@@ -1,8 +1,5 @@
 """Tests of `kvctl scan --sort` and `--count`."""
 
-import weakref
-from types import SimpleNamespace
-
 import pytest
 
 from kvctl.client import Client, scans
@@ -20,7 +17,7 @@ def filled(simulated, monkeypatch):
     return simulated
 
 
-@pytest.mark.parametrize("limit", [None, 1, 35, 1000])
+@pytest.mark.parametrize("limit", [None, 1, 35, 1000, 10**30])
 def test_every_format_has_the_order_of_a_sorted_dump(kvctl, filled, limit):
     scan = ("scan", "--sort", *(("--limit", str(limit)) if limit else ()))
     expected = IN_BYTE_ORDER[:limit]
@@ -31,21 +28,15 @@ def test_every_format_has_the_order_of_a_sorted_dump(kvctl, filled, limit):
     assert kvctl(*scan).text.startswith("".join(lines))
 
 
-def test_a_limit_bounds_the_records_in_memory():
-    class Record(SimpleNamespace):
-        __hash__ = object.__hash__
-
-    alive, sizes = weakref.WeakSet(), []
-
-    def pages():
-        for number in reversed(range(200)):
-            alive.add(record := Record(key=number))
-            sizes.append(len(alive))
-            yield [record]
-
-    [page] = scans.sorted_pages(pages(), 3)
-    assert [record.key for record in page] == [0, 1, 2]
-    assert max(sizes) < 10
+@pytest.mark.parametrize("words", [("scan",), ("scan", "--keys-only"), ("dump",)])
+def test_sorting_changes_only_the_order(kvctl, filled, words):
+    filled.write_siblings("cart", b"eggs", b"milk")
+    filled.client.increment("visits", 7)
+    filled.client.set_add("tags", "x", "y")
+    filled.client.put("session", b"\xff\0", ttl_s=3600)
+    unsorted, in_order = kvctl(*words, "-o", "jsonl"), kvctl(*words, "--sort", "-o", "jsonl")
+    assert in_order.lines == sorted(unsorted.lines, key=lambda line: line["key"].encode())
+    assert in_order[0] == unsorted[0]
 
 
 def test_a_count_includes_conflicts_and_fetches_no_values(kvctl, filled, monkeypatch):
