@@ -65,6 +65,7 @@ class BackupObject(msgspec.Struct, array_like=True, frozen=True):
 
 encode_backup_object: Callable[[BackupObject], bytes] = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(BackupObject)
+_BY_DOT = attrgetter("actor", "counter")
 
 
 def restored_bytes_max(limits: LimitsConfig) -> int:
@@ -82,6 +83,8 @@ def restored_siblings_max(limits: LimitsConfig) -> int:
 
 def count_plain_siblings(backup: BackupObject) -> int:
     """Return the number of siblings that belong to neither a counter nor a set."""
+    if not backup.types:
+        return len(backup.siblings)
     types = backup.types[: len(backup.siblings)]
     return len(backup.siblings) - len(types) + types.count(ValueType.VALUE)
 
@@ -115,18 +118,23 @@ def restore_object(
     if any(backup.expires_ms) and not allow_expiry:
         raise InvalidRequestError("cannot restore the record: its expiry requires an expiring put")
     tag = restore_tag(request)
-    vector = sorted((node + tag, count, stamp_ms) for node, count in backup.version.items())
+    vector = sorted([(node + tag, count, stamp_ms) for node, count in backup.version.items()])
     siblings = [
-        Sibling(node + tag, count, value, tail=_tail(expires_ms, kind))
-        for ((node, count, value), expires_ms), kind in zip(
-            _with_expiry(backup), backup.types or repeat(ValueType.VALUE), strict=False
-        )
+        Sibling(node + tag, count, value, tail=tail)
+        for (node, count, value), tail in zip(backup.siblings, _tails(backup), strict=False)
     ]
-    siblings.sort(key=attrgetter("actor", "counter"))
+    siblings.sort(key=_BY_DOT)
     context = CausalContext(tuple(vector))
     if seen != EMPTY_CONTEXT:
         context = context.union(seen)
     return StoredObject(context, tuple(siblings))
+
+
+def _tails(backup: BackupObject) -> Iterator[int | ExpiringBasis | TypedTail]:
+    """Yield the tail of each sibling, and possibly more."""
+    if not (backup.expires_ms or backup.types):
+        return repeat(0)
+    return map(_tail, backup.expires_ms or repeat(None), backup.types or repeat(ValueType.VALUE))
 
 
 def _tail(expires_ms: int | None, kind: ValueType) -> int | ExpiringBasis | TypedTail:
@@ -143,12 +151,18 @@ def _with_expiry(
 
 def _find_problems(backup: BackupObject, limits: LimitsConfig) -> Iterator[str]:
     """Yield a description of each inconsistency or exceeded limit in a backup object."""
-    siblings = backup.siblings
-    if len({(node, count) for node, count, _ in siblings}) < len(siblings):
+    dots: set[tuple[str, int]] = set()
+    is_covered, largest_bytes = True, -1
+    for node, count, value in backup.siblings:
+        dots.add((node, count))
+        is_covered = is_covered and count <= backup.version.get(node, 0)
+        if value is not TOMBSTONE:
+            largest_bytes = max(largest_bytes, len(value))
+    if len(dots) < len(backup.siblings):
         yield "two versions have the same dot (node and counter)"
-    if any(count > backup.version.get(node, 0) for node, count, _ in siblings):
+    if not is_covered:
         yield "its vector clock does not cover all of its versions"
-    if all(value is TOMBSTONE for _, _, value in siblings):
+    if largest_bytes < 0:
         yield "it contains no live value"
     if backup.expires_ms:
         yield from _find_expiry_problems(backup)
@@ -159,7 +173,7 @@ def _find_problems(backup: BackupObject, limits: LimitsConfig) -> Iterator[str]:
     plain = count_plain_siblings(backup)
     if plain > restored_siblings_max(limits):
         yield f"it has {plain} siblings (the limit is {restored_siblings_max(limits)})"
-    if any(len(value or b"") > limits.value_bytes_max for _, _, value in siblings):
+    if largest_bytes > limits.value_bytes_max:
         yield f"a value exceeds the limit of {limits.value_bytes_max} bytes"
 
 

@@ -59,6 +59,12 @@ class Block(msgspec.Struct, frozen=True):
     row_id: int = 0
     """The row of the SSTable from which the block was read."""
 
+    def payload(self, index: int) -> bytes | None:
+        """Return one payload, or None if it is corrupt. HOT PATH."""
+        header = self.header
+        payload = self.records[header.ends[index - 1] if index else 0 : header.ends[index]]
+        return payload if crc32(payload) == header.checksums[index] else None
+
     def payloads(self, first: int = 0, stop: int | None = None) -> list[bytes] | None:
         """Return the payloads at indexes [first, stop), or None if any of them is corrupt."""
         header, records = self.header, self.records

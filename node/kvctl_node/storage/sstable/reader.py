@@ -235,12 +235,12 @@ class SSTable:
             if not block.records and self._connection is not None:
                 rows = self._connection.execute(_SELECT_RECORDS, (block.row_id,))
                 block = Block(block.header, rows.fetchone()[0])
-            payloads = block.payloads(index, index + 1)
+            payload = block.payload(index)
         except CORRUPTION_ERRORS as error:
             self._raise_corrupt(str(error), error)
-        if payloads is None:
+        if payload is None:
             self._raise_corrupt(RECORD_CORRUPT)
-        return decode_payload(payloads[0])
+        return decode_payload(payload)
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[ScanBatch]:
         """Yield the entries in [start, stop) in order, in batches of one or more blocks.

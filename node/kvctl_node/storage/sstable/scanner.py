@@ -118,12 +118,12 @@ class TableScanner:
         sort_keys: list[bytes] = []
         payloads: list[bytes] = []
         for index, sort_key in enumerate(block.header.sort_keys):
-            intact = block.payloads(index, index + 1)
+            intact = block.payload(index)
             if intact is None:
                 self._add_hole(sort_key, sort_key)
             else:
                 sort_keys.append(sort_key)
-                payloads += intact
+                payloads.append(intact)
         return sort_keys, payloads
 
     def _add_hole(self, start: bytes, stop: bytes) -> None:
