@@ -52,29 +52,44 @@ class LockHolder(msgspec.Struct, frozen=True):
         return f"process {self.pid} ({self.command})"
 
 
-class StallDetector:
-    """Distinguishes a lock whose holder makes no progress from one that keeps changing hands.
+class HolderTimer:
+    """Measures how long a busy lock has had the same holder, from the first time that it was seen.
 
-    Each holder writes to the lock file, so the file's modification time identifies the holder. A
-    detector remembers when it first saw the current holder. After one wait has timed out, the
-    operation's cleanup therefore does not wait the full time for the same holder again.
+    Each holder writes to the lock file, so the file's modification time identifies the holder.
     """
 
-    def __init__(self, path: Path, wait_s: float) -> None:
+    def __init__(self, path: Path) -> None:
         self._path = path
-        self._wait_s = wait_s
         self._modified_ns: int | None = None
-        self._since_s = self._next_check_s = time.monotonic()
+        self._since_s = time.monotonic()
 
-    def is_stalled(self) -> bool:
-        """Return True if it is time to give up. Call this whenever the lock is found busy."""
+    def held_s(self) -> float:
+        """Return the current holder's time so far. Call this whenever the lock is found busy."""
         now_s = time.monotonic()
         with suppress(OSError):  # The next attempt to open the file reports the error.
             modified_ns = self._path.stat().st_mtime_ns
             if modified_ns != self._modified_ns:  # The lock has a new holder.
                 self._modified_ns = modified_ns
                 self._since_s = now_s
-        held_s = now_s - self._since_s
+        return now_s - self._since_s
+
+
+class StallDetector:
+    """Distinguishes a lock whose holder makes no progress from one that keeps changing hands.
+
+    A detector remembers when it first saw the current holder. After one wait has timed out, the
+    operation's cleanup therefore does not wait the full time for the same holder again.
+    """
+
+    def __init__(self, path: Path, wait_s: float) -> None:
+        self._path = path
+        self._wait_s = wait_s
+        self._timer = HolderTimer(path)
+        self._next_check_s = time.monotonic()
+
+    def is_stalled(self) -> bool:
+        """Return True if it is time to give up. Call this whenever the lock is found busy."""
+        held_s, now_s = self._timer.held_s(), time.monotonic()
         timeout_s = command_timeout_s.get() or self._wait_s
         if held_s < timeout_s or now_s < self._next_check_s:
             return False

@@ -2,6 +2,8 @@
 
 Each key has its own lock file in the cluster's directory, which the holder deletes when it is done.
 A file that a killed process has left is unlocked, and the next update of that key deletes it.
+The lock only prevents conflicts, and the write's causal context detects them, so an update that
+cannot have a lock file, as in a read-only home, runs without one.
 
 An update holds its lock while it waits for its command, which may run other updates. The kernel
 cannot see that dependency, so a nested update looks for a cycle while it waits:
@@ -21,9 +23,9 @@ from pathlib import Path
 
 import mmh3
 
-from kvctl.errors import LockedError
+from kvctl.errors import HomeError, LockedError
 from kvctl.paths.directory import UPDATE_LOCK_PREFIX, ClusterDirectory
-from kvctl.paths.lock import hold_lock, read_holder
+from kvctl.paths.lock import HolderTimer, hold_lock, read_holder
 from kvctl.processes.filter_job import enclosing_job_owner
 from kvctl.terminal.output import escape_line
 from kvctl_node.errors import InvalidRequestError
@@ -42,7 +44,7 @@ class DeadlockError(InvalidRequestError):
 def hold_update_lock(
     directory: ClusterDirectory, key: bytes, timeout_s: float | None, notify: Callable[[str], None]
 ) -> Iterator[None]:
-    """Hold a key's lock, waiting for up to `timeout_s` seconds, or indefinitely if that is None.
+    """Hold a key's lock, waiting up to `timeout_s` for each holder, or indefinitely if it is None.
 
     `notify` is called once if the wait is long. Raises `LockedError` or `DeadlockError`.
     """
@@ -57,8 +59,16 @@ def hold_update_lock(
             except LockedError as error:
                 error.message += "; nothing was written"
                 raise
-        stack.callback(path.unlink, missing_ok=True)
+            except HomeError:
+                pass  # The causal context alone keeps a concurrent write from being lost.
+            else:
+                stack.callback(_remove_if_possible, path)
         yield
+
+
+def _remove_if_possible(path: Path) -> None:
+    with suppress(OSError):  # A read-only directory can hold a file from an earlier update.
+        path.unlink()
 
 
 class _Wait:
@@ -71,12 +81,13 @@ class _Wait:
         self._subject = subject
         self._notify = notify
         self._has_notified = False
-        self._deadline_s = time.monotonic() + timeout_s
+        self._timeout_s = timeout_s
+        self._timer = HolderTimer(path)
         self._next_check_s = time.monotonic() + CHECK_INTERVAL_S
         self._open_file = ExitStack()
 
     def is_over(self) -> bool:
-        """Return True at the timeout. Raises `DeadlockError`."""
+        """Return True once one holder has used up the timeout. Raises `DeadlockError`."""
         now_s = time.monotonic()
         if now_s >= self._next_check_s:
             self._next_check_s = now_s + CHECK_INTERVAL_S
@@ -86,7 +97,7 @@ class _Wait:
                 self._has_notified = True
                 holder = read_holder(self._path) or "another process"
                 self._notify(f"waiting for {holder} to finish updating {self._subject}")
-        return now_s >= self._deadline_s
+        return self._timer.held_s() >= self._timeout_s
 
     def close(self) -> None:
         self._open_file.close()

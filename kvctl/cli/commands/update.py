@@ -117,7 +117,7 @@ def update(
     """Pipe a key's value through a command, and store the output.
 
     The command runs without a shell, and its exact output is stored with the causal context of the
-    read. Updates of one key take turns, and wait indefinitely unless you pass --timeout. On a plain
+    read. Updates of one key take turns, and --timeout limits the wait for each of them. On a plain
     key, any other concurrent write becomes a sibling. On a linearizable key, kvctl reads the key
     and runs the command again after a conflict, up to 100 times, so the command should have no side
     effects. An unknown outcome (exit code 4) is never retried.

@@ -1,6 +1,9 @@
 """Tests of `kvctl update` on simulated nodes, where the key `lock` is linearizable."""
 
-from contextlib import suppress
+import errno
+import os
+from contextlib import ExitStack, nullcontext, suppress
+from itertools import accumulate
 from types import SimpleNamespace
 
 import psutil
@@ -8,6 +11,10 @@ import pytest
 
 from kvctl.cli.commands import update
 from kvctl.client import Client
+from kvctl.errors import LockedError
+from kvctl.paths import lock
+from kvctl.paths.directory import UPDATE_LOCK_PREFIX
+from kvctl.processes import update_lock
 from kvctl.processes.update_lock import hold_update_lock
 from kvctl_node.errors import IndeterminateError
 from tests.support.waiting import wait_until
@@ -142,6 +149,54 @@ def test_only_an_update_of_the_same_key_waits(kvctl, simulated):
         assert simulated.values("doc") == []
     assert update_briefly("doc") == 0
     assert set(directory.path.iterdir()) == files
+
+
+@pytest.mark.parametrize(("turns_s", "waited_s"), [([0.75] * 12, 9), ([0.75, 9], 2.75)])
+def test_the_timeout_applies_to_each_holder(simulated, monkeypatch, turns_s, waited_s):
+    directory, ends_s = simulated.engine.directory, list(accumulate(turns_s))
+    now_s, holder = 0.0, ExitStack()
+
+    def take_turn():
+        holder.enter_context(hold_update_lock(directory, b"doc", None, print))
+        [path] = directory.path.glob(f"{UPDATE_LOCK_PREFIX}*")
+        os.utime(path, (now_s, now_s))
+
+    def sleep(_):
+        nonlocal now_s
+        now_s += 0.25
+        if now_s == ends_s[0]:
+            holder.close()
+            del ends_s[0]
+            if ends_s:
+                take_turn()
+
+    for module in (lock, update_lock):
+        clock = SimpleNamespace(monotonic=lambda: now_s, sleep=sleep, time_ns=lambda: 0)
+        monkeypatch.setattr(module, "time", clock)
+    with holder, pytest.raises(LockedError) if max(turns_s) > 2 else nullcontext():
+        take_turn()
+        with hold_update_lock(directory, b"doc", 2, print):
+            pass
+    assert now_s == waited_s
+
+
+@pytest.mark.parametrize("call", ["open", "unlink"])
+@pytest.mark.parametrize("code", [errno.EROFS, errno.EACCES])
+def test_the_context_alone_protects_an_update_in_a_read_only_home(
+    kvctl, simulated, monkeypatch, call, code
+):
+    original = getattr(os, call)
+
+    def refuse_lock_files(path, *arguments, **options):
+        if UPDATE_LOCK_PREFIX in str(path):
+            raise OSError(code, os.strerror(code))
+        return original(path, *arguments, **options)
+
+    simulated.client.put("doc", "old")
+    monkeypatch.setattr(os, call, refuse_lock_files)
+    with simulated.racing("get", lambda: simulated.client.put("doc", "other")):
+        assert kvctl("update", "doc", *UPPERCASE).code == 0
+    assert simulated.values("doc") == [b"OLD", b"other"]
 
 
 def test_an_unknown_outcome_is_not_retried(kvctl, simulated):
