@@ -64,7 +64,7 @@ class LoadReporter:
         if name := self.input.next_page_field:
             raise IncompleteInputError(
                 f"the export is incomplete: its field `{name}` says that more records follow",
-                hint="export again without a limit, or load the remaining pages too",
+                hint="export again without a limit, or pipe all pages to one load, in order",
             )
 
     def require_distinct_keys(self, *, dry_run: bool = False) -> None:

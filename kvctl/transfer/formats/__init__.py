@@ -2,7 +2,8 @@
 
 * `input_stream` reads a file or pipe as UTF-8, decompressing gzip, and `format_detection` picks the
   reader for its content. Every reader yields the types in `reader_types`. `key_template` builds a
-  key from the fields of an object or the cells of a row, and `expiry_fields` reads its expiry.
+  key from the fields of an object or the cells of a row. `record_attributes` applies the fields
+  that describe its value, with `expiry_fields` for its expiry.
 * `json_input` chooses among the JSON formats: `jsonl` (kvctl's own records), `json_objects`
   (`--key`, looked up by `json_path`), `json_map` (one object of keys and values), `json_tables`
   (pandas) and `etcd_consul_input` (etcd and Consul).

@@ -66,7 +66,7 @@ def parse_dump_row(key: str, value: str, enc: str) -> LoadedRecord:
     raise RefusedRecordError(
         key,
         f"unknown value {quote_text(enc)} in the enc column",
-        "use utf-8 or base64, or pass `--value value` to ignore the column",
+        "use utf-8 or base64, or pass `--value value` to store such rows as written",
     )
 
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from kvctl.client.expiry import latest_expiry
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats import csv_dump
 from kvctl.transfer.formats.cassandra_csv import DIALECTS
@@ -20,12 +21,7 @@ from kvctl.transfer.formats.csv_layout import (
     significant_cells,
     trim_trailing_cells,
 )
-from kvctl.transfer.formats.expiry_fields import (
-    EXPIRES_MS,
-    is_expiry_field,
-    read_expiry,
-    with_expiry,
-)
+from kvctl.transfer.formats.expiry_fields import EXPIRES_MS
 from kvctl.transfer.formats.key_template import KeyTemplate
 from kvctl.transfer.formats.quoting import (
     NULL,
@@ -48,9 +44,11 @@ from kvctl.transfer.formats.reader_types import (
     RefusedRecordError,
     Row,
     normalize_name,
+    pack_expiry,
     quote_names,
     quote_text,
 )
+from kvctl.transfer.formats.record_attributes import Attributes, find_attributes
 from kvctl.transfer.formats.text_table import FOOTER, Drawing, DrawnRows, find_drawing
 from kvctl_node.errors import InvalidRequestError
 
@@ -202,17 +200,18 @@ class _DumpColumns(NamedTuple):
     key: int
     value: int
     enc: int
-    has_others: bool
-    """Whether the table has further named columns."""
+    is_certain: bool
+    """False if the table has further named columns, or `--value` selects one."""
 
 
 def _find_dump_columns(header: list[str], options: ReadOptions) -> _DumpColumns | None:
     """Return the columns of a dump, or None if one is missing or the options disable decoding."""
     names = [normalize_name(name) for name in header]
-    if options.value or options.quoting in _ESCAPED or not {*csv_dump.COLUMNS} <= {*names}:
+    if options.quoting in _ESCAPED or not {*csv_dump.COLUMNS} <= {*names}:
         return None
     key, value, enc = map(names.index, csv_dump.COLUMNS)
-    return _DumpColumns(key, value, enc, sum(map(bool, names)) > len(csv_dump.COLUMNS))
+    has_others = sum(map(bool, names)) > len(csv_dump.COLUMNS)
+    return _DumpColumns(key, value, enc, is_certain=not (has_others or options.value))
 
 
 class _Table:
@@ -239,13 +238,10 @@ class _Table:
         self._strips_left = bool(padding) and options.quoting == "none"
         self.overflow_hint = QUOTING_HINT if options.quoting in (None, "csv") else ""
         self._ignore_ttl = options.ignore_ttl
-        self._expiry_columns = {
-            name: index
-            for index, name in enumerate(self._names)
-            if options.reads_expiry and is_expiry_field(name)
-            if self._value is not None and index not in (self.key_index, self._value)
-        }
         self._dump = _find_dump_columns(self._names, options)
+        self._attributes = self._find_attributes(is_decoded=False)
+        self._attributes_of_dumped = self._find_attributes(is_decoded=True)
+        self._attribute_columns = {name: self._names.index(name) for name in self._attributes.names}
         report.format = {"": "table", "\t": "tsv"}.get(start.delimiter, "csv")
         report.header = start.has_header
         report.key_column = self.key_index + 1
@@ -258,7 +254,7 @@ class _Table:
         if self._value is None:
             return {*range(self._width)}
         dumped = (self._dump.key, self._dump.enc) if self._dump else ()
-        return {*self._key_columns, self._value, *self._expiry_columns.values(), *dumped}
+        return {*self._key_columns, self._value, *self._attribute_columns.values(), *dumped}
 
     def record(self, cells: list[str]) -> LoadedRecord:
         """Return the record for a row. Raise `InvalidRequestError` if the row is invalid."""
@@ -284,24 +280,33 @@ class _Table:
             return LoadedRecord(key, (self._as_json(key, cells),))
         if cells[self._value] is NULL:
             raise RefusedRecordError(key, "the value is null")
-        record = self._dump and self._decode(self._dump, cells)
+        attributes = self._attributes_of_dumped
+        record = self._dump and self._decode(self._dump, self._value, cells)
         if record is None:
-            record = LoadedRecord(key, (cells[self._value].encode("utf-8", "surrogateescape"),))
-        return self._with_expiry(record, cells) if self._expiry_columns else record
-
-    def _with_expiry(self, record: LoadedRecord, cells: list[str]) -> LoadedRecord:
-        if record.expires_ms:  # A dump's row holds a whole record.
+            attributes, record = self._attributes, _plain_record(key, cells[self._value])
+        if not attributes.names:
             return record
-        fields = {name: cells[at] for name, at in self._expiry_columns.items() if at < len(cells)}
-        return with_expiry(record, read_expiry(record.key, fields, ignore_ttl=self._ignore_ttl))
+        columns = self._attribute_columns.items()
+        texts = {name: cells[index] if index < len(cells) else "" for name, index in columns}
+        return attributes.apply(record, texts, ignore_ttl=self._ignore_ttl)
 
-    def _decode(self, dump: _DumpColumns, cells: list[str]) -> LoadedRecord | None:
+    def _find_attributes(self, *, is_decoded: bool) -> Attributes:
+        names = () if self._value is None else tuple(self._names)
+        key = self._name(self.key_index) if self._template is None else None
+        value = "" if self._value is None else self._name(self._value)
+        return find_attributes(names, key=key, value=value, is_decoded=is_decoded)
+
+    def _decode(self, dump: _DumpColumns, selected: int, cells: list[str]) -> LoadedRecord | None:
         """Return the record for a dump's row, or None if the row must be stored as written."""
         cells = cells + [""] * (self._width - len(cells))
         key, value, enc = cells[dump.key], cells[dump.value], cells[dump.enc]
-        if dump.has_others and enc.strip().lower() not in csv_dump.ENCODINGS:
+        if not dump.is_certain and enc.strip().lower() not in csv_dump.ENCODINGS:
             return None
         record = csv_dump.parse_dump_row(key, value, enc)
+        if selected != dump.value:  # Another column of the row lives as long as its value does.
+            times = (time for version, time in record.with_expiry() if version is not None)
+            expiry = pack_expiry([latest_expiry(times)])
+            record = _plain_record(record.key, cells[selected])._replace(expires_ms=expiry)
         cells[dump.key] = record.key  # The decoded key can differ from its cell.
         if self._template is None:
             return record._replace(key=cells[self.key_index])
@@ -344,9 +349,12 @@ class _Table:
         key = columns if self._template is None else f"built from {columns}"
         facts = [header, f"key is {key}", f"value is {value}"]
         used = [*self._key_columns, self._value, self._dump and self._dump.enc]
-        for name, index in self._expiry_columns.items():
+        for name, index in self._attribute_columns.items():
             if normalize_name(name) == EXPIRES_MS:
                 facts.append(f"expiry is {self._column(index)}")
+                used.append(index)
+            elif name in self._attributes.encoding and index not in used:
+                facts.append(f"{self._column(index)} marks base64 values")
                 used.append(index)
         unused = [name for index, name in enumerate(self._names) if name and index not in used]
         if unused and self._value is not None:
@@ -358,5 +366,12 @@ class _Table:
         return f"reading a table {kind}: {', '.join(facts)}"
 
     def _column(self, index: int) -> str:
-        name = self._names[index] if index < len(self._names) else ""
+        name = self._name(index)
         return f"column {index + 1}" + (f" ({quote_text(name)})" if name else "")
+
+    def _name(self, index: int) -> str:
+        return self._names[index] if index < len(self._names) else ""
+
+
+def _plain_record(key: str, cell: str) -> LoadedRecord:
+    return LoadedRecord(key, (cell.encode("utf-8", "surrogateescape"),))

@@ -49,6 +49,7 @@ _LEASE_HINT = Remedy(
     ("dump", "--target", "etcd://..."),
     ignore=IGNORE_TTL_HINT,
 )
+_CONSUL_API_FIELDS = frozenset({"Key", "Value", "Flags"})
 _CONSUL_ENTERPRISE_FIELDS = frozenset({"namespace", "partition"})
 
 
@@ -58,7 +59,15 @@ def detect_exporter(fields: Fields) -> str | None:
         fields.keys() <= {"header", "kvs", "more", "count"}
     ):
         return "etcd"
-    return "consul" if fields.keys() >= {"Key", "Value", "Flags"} else None
+    return "consul" if fields.keys() >= _CONSUL_API_FIELDS else None
+
+
+def find_pair_exporter(fields: Fields) -> str | None:
+    """Return "etcd" or "consul" if the object is a base64 pair from that store."""
+    if _is_etcd_pair(fields):
+        return "etcd"
+    is_from_api = fields.keys() >= _CONSUL_API_FIELDS and _is_base64(fields["Value"])
+    return "consul" if is_from_api or _is_consul_pair(fields) else None
 
 
 def reject_undecoded_export(fields: Fields) -> None:

@@ -12,6 +12,7 @@ from kvctl.transfer.formats.reader_types import (
     InputEntry,
     LoadedRecord,
     RefusedRecordError,
+    join_words,
     normalize_name,
     quote_text,
 )
@@ -22,14 +23,21 @@ EXPIRES_MS = "expires_ms"
 PLAUSIBLE_MS_MIN = 978_307_200_000
 """The start of 2001. A smaller number is a duration, or a Unix time in seconds."""
 IGNORE_TTL_HINT = "pass --ignore-ttl to store such records permanently"
-_NAME = re.compile(r"(?:p?ttl|expir(?:es?|y|ation))[_-]?(?:at|in|time|m?s|secs?|seconds|millis)?")
+_SUBJECT = "key|value|record|item|entry|cache|session"
+_EXPIRY = "p?ttl|timetolive|expir(?:es?|y|ation)"
+_QUALIFIER = (
+    "at|in|on|after|date|time|stamp|ts|unix|epoch|utc|left|remaining|m?s|millis|"
+    "(?:milli)?sec(?:ond)?s?|min(?:ute)?s?|hours?|days?"
+)
+_NAME = re.compile(f"(?:{_SUBJECT})?(?:{_EXPIRY})(?:{_EXPIRY}|{_QUALIFIER}){{0,3}}")
+"""A name without separators. Another subject, as in `passport_expiry`, is not the record."""
 _NEVER = ("", "0", "-1", "false", "never", "none", "null")
 """The ways in which other stores say that a key does not expire."""
 
 
 def is_expiry_field(name: str) -> bool:
-    """Return True for `expires_ms`, `ttl` and similar names."""
-    return bool(_NAME.fullmatch(normalize_name(name)))
+    """Return True for `expires_ms`, `ttl`, `timeToLive` and similar names."""
+    return bool(_NAME.fullmatch(join_words(name)))
 
 
 def read_expiry(key: str, fields: Mapping[str, str], *, ignore_ttl: bool) -> tuple[int, ...]:
@@ -52,12 +60,6 @@ def read_expiry(key: str, fields: Mapping[str, str], *, ignore_ttl: bool) -> tup
                 f"{IGNORE_TTL_HINT}",
             )
     return ()
-
-
-def with_expiry(record: LoadedRecord, expiry: tuple[int, ...]) -> LoadedRecord:
-    """Apply the result of `read_expiry` to each of a record's values."""
-    times = (None if value is None else time for time in expiry for value in record.versions)
-    return record._replace(expires_ms=tuple(times))
 
 
 def reject_mistaken_unit(entry: InputEntry) -> InputEntry:

@@ -3,6 +3,7 @@
 * kvctl's own records (`jsonl`);
 * arbitrary objects, with the fields that `--key` and `--value` name (`json_objects`);
 * one object that maps keys to values (`json_map`), or that holds a table (`json_tables`);
+* the pages of a DynamoDB scan, each of which is such a table;
 * an export of etcd or Consul (`etcd_consul_input`).
 """
 
@@ -14,10 +15,14 @@ from typing import IO
 from kvctl.text.escaping import shell_join
 from kvctl.text.json_stream import Fragment
 from kvctl.transfer.formats import etcd_consul_input, json_map
-from kvctl.transfer.formats.expiry_fields import is_expiry_field, with_expiry
-from kvctl.transfer.formats.json_objects import object_expiry, parse_object
+from kvctl.transfer.formats.json_objects import apply_attributes, parse_object
 from kvctl.transfer.formats.json_path import field_hint, find_field, is_scalar
-from kvctl.transfer.formats.json_tables import JsonTable, find_next_page_field, find_table
+from kvctl.transfer.formats.json_tables import (
+    JsonTable,
+    find_next_page_field,
+    find_page,
+    find_table,
+)
 from kvctl.transfer.formats.jsonl import (
     Fields,
     MalformedJsonError,
@@ -37,6 +42,7 @@ from kvctl.transfer.formats.reader_types import (
     quote_names,
     quote_text,
 )
+from kvctl.transfer.formats.record_attributes import find_attributes
 from kvctl_node.errors import InvalidRequestError
 
 _Records = Iterable[LoadedRecord | InvalidRequestError]
@@ -94,7 +100,7 @@ def read_json(
     texts = chain(start, texts)
     if names:
         _describe(report, "JSON objects", key, options.value)
-        yield from _entries(texts, lambda text: [parse_object(text, key, options.value, options)])
+        yield from _object_entries(texts, options, report)
         return
     report.description = _DESCRIPTIONS.get(report.format, "")
     parsers: dict[str, Callable[[bytes], _Records]] = {
@@ -124,6 +130,25 @@ def _describe(report: InputReport, source: str, key: KeyTemplate, value: str | N
     report.description = f"reading {source}: key is {origin}, value is {stored}"
 
 
+def _object_entries(
+    texts: Iterable[Fragment], options: ReadOptions, report: InputReport
+) -> Iterator[InputEntry]:
+    """Yield an entry for each object, or for each of its items if it is a page without a key."""
+    key = options.key or DEFAULT_KEY
+
+    def parse(text: bytes) -> _Records:
+        return [parse_object(text, key, options.value, options)]
+
+    for line, text in texts:
+        [entry] = _entries([(line, text)], parse)
+        fields = None if isinstance(entry.record, LoadedRecord) else _fields_if_valid(text)
+        if fields and not _has_key(fields, options) and (page := find_page(fields)):
+            report.next_page_field = find_next_page_field(fields)  # Only the last page counts.
+            yield from _table_entries(line, page, options, report)
+        else:
+            yield entry
+
+
 def _parse_record(
     options: ReadOptions, report: InputReport, may_be_map: bool, text: bytes
 ) -> _Records:
@@ -134,7 +159,7 @@ def _parse_record(
         fields = parse_fields(text)
         if "key" in fields:  # The key is null.
             raise
-        table = find_table(fields, ["key"]) if may_be_map else None
+        table = find_table(fields, ["key"]) if may_be_map else find_page(fields)
         row = table.first_row if table and table.is_certain else fields
         spelled = {normalize_name(name): name for name in row}
         if "key" in spelled and "value" in spelled:
@@ -151,10 +176,16 @@ def _parse_dump_record(options: ReadOptions, report: InputReport, text: bytes) -
         record = parse_record(text, ignored)
         if (template := options.key) is not None:
             record = record._replace(key=template.render(record.key for _ in template.fields))
-        if ignored and (expiry_fields := set(filter(is_expiry_field, ignored))):
-            ignored -= expiry_fields
-            if not record.expires_ms:
-                record = with_expiry(record, object_expiry(record.key, parse_fields(text), options))
+        if ignored:
+            fields = parse_fields(text)
+            found = find_attributes(
+                tuple(fields), key="key", value="value", is_decoded="enc" in fields
+            )
+            if not ignored.isdisjoint(found.names):
+                ignored.difference_update(found.expiry)
+                written, record = record, apply_attributes(found, record, fields, options)
+                if record.versions != written.versions:  # Any other encoding gets a warning.
+                    ignored.difference_update(found.encoding)
         return [record]
     finally:
         report.ignored_fields |= ignored  # A misspelled field may explain a rejection.

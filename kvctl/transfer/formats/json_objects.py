@@ -2,8 +2,8 @@
 
 import msgspec
 
-from kvctl.transfer.formats.expiry_fields import EXPIRES_MS, is_expiry_field, read_expiry
-from kvctl.transfer.formats.json_path import field_hint, find_field, members
+from kvctl.transfer.formats.etcd_consul_input import find_pair_exporter
+from kvctl.transfer.formats.json_path import enclosing_objects, field_hint, find_field, members
 from kvctl.transfer.formats.json_tables import INDEX
 from kvctl.transfer.formats.jsonl import Fields, key_text, parse_fields, typed_content, value_text
 from kvctl.transfer.formats.key_template import KeyTemplate
@@ -11,12 +11,17 @@ from kvctl.transfer.formats.reader_types import (
     LoadedRecord,
     ReadOptions,
     RefusedRecordError,
+    normalize_name,
     quote_text,
 )
+from kvctl.transfer.formats.record_attributes import VALUE_FIELDS, Attributes, find_attributes
 from kvctl_node.errors import InvalidRequestError
 
 _INVALID_KEY_TYPES = {"{": "an object", "[": "an array", "t": "true", "f": "false", "n": "null"}
 """The JSON values that cannot be part of a key, by their first character."""
+_SIBLINGS_FIELDS = ("siblings", "expiring_siblings", "typed_siblings")
+_FORMAT_FIELDS = frozenset((*_SIBLINGS_FIELDS, "type", "mod_revision", "flags", "Flags"))
+"""`_reject_partial_record` accepts any object without one of these, so most objects skip it."""
 _DUMP_HINT = (
     "pass `--format dump` without --value to copy the records with their types and expiry times, "
     "or `--format json` to read them like any other objects"
@@ -42,42 +47,64 @@ def parse_object(
     value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
     if value is None:
         raise RefusedRecordError(key, "the record has no value")
-    is_guessed = options.format == "auto" and template.option == "--key-template"
-    if is_guessed and _would_damage_dump(fields, value_field):
-        raise RefusedRecordError(key, "ambiguous format: the record is from a dump", _DUMP_HINT)
-    has_expiry = bool(value_field) and options.reads_expiry
-    if EXPIRES_MS in fields and value_field == "value" and options.format == "auto":
-        has_expiry |= _has_encoding(fields)  # The copy of a dumped value must expire with it.
-    expiry = object_expiry(key, fields, options) if has_expiry else ()
-    return LoadedRecord(key, (value.encode(),), expiry)
+    record = LoadedRecord(key, (value.encode(),))
+    if not value_field:
+        if options.format == "auto" and template.option == "--key-template" and _is_dumped(fields):
+            raise _dump_error(key)
+        return record
+    path = enclosing_objects(fields, value_field)
+    if options.format == "auto" and not _FORMAT_FIELDS.isdisjoint(fields):
+        _reject_partial_record(key, *path[0])
+    key_field = template.fields[0] if template.is_plain else None
+    for depth, (enclosing, name) in enumerate(reversed(path)):
+        # An outer object's expiry covers all that it contains, but its encoding does not.
+        found = find_attributes(tuple(enclosing), key=key_field, value=name, is_decoded=depth > 0)
+        record = apply_attributes(found, record, enclosing, options)
+    return record
 
 
-def object_expiry(key: str, fields: Fields, options: ReadOptions) -> tuple[int, ...]:
-    """Apply `read_expiry` to the fields of an object."""
-    texts = {name: value_text(raw) or "" for name, raw in fields.items() if is_expiry_field(name)}
-    return read_expiry(key, texts, ignore_ttl=options.ignore_ttl)
+def apply_attributes(
+    attributes: Attributes, record: LoadedRecord, fields: Fields, options: ReadOptions
+) -> LoadedRecord:
+    """Call `Attributes.apply` with the fields of an object."""
+    if not (names := attributes.names):
+        return record
+    texts = {name: value_text(fields[name]) or "" for name in names}
+    return attributes.apply(record, texts, ignore_ttl=options.ignore_ttl)
 
 
-def _has_encoding(fields: Fields) -> bool:
-    """Return True if an object has an `enc` field such as `dump` writes."""
-    return bytes(fields.get("enc", b"")) in (b'"utf-8"', b'"base64"')
+def _reject_partial_record(key: str, fields: Fields, name: str) -> None:
+    """Raise `RefusedRecordError` if a field lacks the type or encoding that its format implies."""
+    name = normalize_name(name)
+    if "key" in fields:
+        typed = typed_content(fields)
+        if _has_dumped_siblings(fields) or (typed and name in (typed[1], "by_expiry")):
+            raise _dump_error(key)
+    if name == "value" and (exporter := find_pair_exporter(fields)):
+        raise RefusedRecordError(
+            key,
+            f"ambiguous format: the record looks like a base64 export of {exporter}",
+            f"pass only `--format {exporter}` to decode the records, or add `--format json` to "
+            "store the fields as they are",
+        )
 
 
-def _would_damage_dump(fields: Fields, value_field: str | None) -> bool:
-    """Return True for one of kvctl's own records, unless `value_field` holds its exact value."""
-    if "key" not in fields:
-        return False
-    enc = bytes(fields.get("enc", b""))
-    if value_field:
-        return value_field in ("value", "expiring_value") and enc == b'"base64"'
-    versions = (
-        fields.get(name, b"") for name in ("siblings", "expiring_siblings", "typed_siblings")
-    )
-    return (
-        (_has_encoding(fields) and not {"value", "expiring_value"}.isdisjoint(fields))
+def _dump_error(key: str) -> RefusedRecordError:
+    return RefusedRecordError(key, "ambiguous format: the record is from a dump", _DUMP_HINT)
+
+
+def _is_dumped(fields: Fields) -> bool:
+    """Return True for one of kvctl's own records."""
+    has_encoding = bytes(fields.get("enc", b"")) in (b'"utf-8"', b'"base64"')
+    return "key" in fields and (
+        (has_encoding and not fields.keys().isdisjoint(VALUE_FIELDS))
         or typed_content(fields) is not None
-        or any(b'"enc"' in bytes(raw) for raw in versions)
+        or _has_dumped_siblings(fields)
     )
+
+
+def _has_dumped_siblings(fields: Fields) -> bool:
+    return any(b'"enc"' in bytes(fields[name]) for name in _SIBLINGS_FIELDS if name in fields)
 
 
 def _key_part(fields: Fields, path: str, template: KeyTemplate) -> str:

@@ -52,6 +52,17 @@ def find_field(fields: Fields, path: str) -> msgspec.Raw | None:
     return found
 
 
+def enclosing_objects(fields: Fields, path: str) -> list[tuple[Fields, str]]:
+    """Return each object on the way to an existing field, with the name that leads on from it."""
+    end = len(path)
+    while _member(fields, path) is None and (end := path.rfind(".", 0, end)) >= 0:
+        name, rest = path[:end], path[end + 1 :]
+        parent = _member(fields, name)
+        if parent is not None and find_field(children := members(parent), rest) is not None:
+            return [(fields, name), *enclosing_objects(children, rest)]
+    return [(fields, path)]
+
+
 def _member(fields: Fields, name: str) -> msgspec.Raw | None:
     if name in fields:
         return fields[name]

@@ -55,7 +55,19 @@ def find_next_page_field(fields: Fields) -> str:
     if "kvs" in fields and bytes(fields.get("more", b"")) == b"true":
         return "more"
     cursors = ("LastEvaluatedKey", "NextToken") if "Items" in fields else ()
-    return next((name for name in cursors if bytes(fields.get(name, b"null")) != b"null"), "")
+    return next((name for name in cursors if name in fields and not _is_empty(fields[name])), "")
+
+
+def _is_empty(raw: msgspec.Raw) -> bool:
+    return not (value_text(raw) if is_scalar(raw) else members(raw))
+
+
+def find_page(fields: Fields) -> JsonTable | None:
+    """Return the items of one page of a DynamoDB scan, or None for any other object."""
+    if "Items" not in fields or not is_list(fields["Items"]):
+        return None
+    rows = zip(repeat(None), parse_list(fields["Items"]))
+    return _table("the objects in 'Items'", rows, is_certain=True)
 
 
 def find_table(fields: Fields, names: list[str]) -> JsonTable | None:

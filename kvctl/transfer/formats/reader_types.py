@@ -123,11 +123,6 @@ class ReadOptions(NamedTuple):
     """Whether to store a record permanently if it has an expiry that cannot be converted."""
 
     @property
-    def reads_expiry(self) -> bool:
-        """Whether a field such as `expires_ms` or `ttl` describes the record, and is not data."""
-        return self.is_dump or not (self.key or self.value)
-
-    @property
     def selected(self) -> dict[str, str]:
         """The option that names each selected field, with the key's fields first."""
         options = dict.fromkeys(self.key.fields, self.key.option) if self.key else {}
@@ -154,6 +149,11 @@ class InputReport:
 def normalize_name(name: str) -> str:
     """Return a column or field name in a form that ignores case and spaces."""
     return _IGNORED_IN_NAMES.sub("", name).casefold()
+
+
+def join_words(name: str) -> str:
+    """Return a name in a form that is the same in snake, kebab and camel case."""
+    return normalize_name(name).replace("_", "").replace("-", "")
 
 
 def quote_text(text: str) -> str:

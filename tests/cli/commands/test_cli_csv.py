@@ -196,7 +196,7 @@ def test_a_wider_table_is_decoded_only_where_its_enc_is_that_of_a_dump(
     assert (outcome.code, "2 rejected" in outcome.stderr) == (1, True)
     assert stored_values(store) == {"a": "hi", "b": "'=1", "c": "68", "f": "6"}
     outcome = kvctl("load", "--value", "value", stdin=content)
-    assert (stored_values(store)["a"], "warning:" in outcome.stderr) == ("aGk=", False)
+    assert (stored_values(store)["a"], "warning:" in outcome.stderr) == ("hi", False)
 
 
 @pytest.mark.parametrize(

@@ -429,7 +429,9 @@ def test_an_etcd_export_without_its_last_page_is_loaded_but_fails(
         ("kvs", {"more": True}, 1),
         ("kvs", {"more": False}, 0),
         ("Items", {"LastEvaluatedKey": {"id": "a"}}, 1),
+        ("Items", {"LastEvaluatedKey": {}}, 0),
         ("Items", {"NextToken": "YQ=="}, 1),
+        ("Items", {"NextToken": ""}, 0),
         ("Items", {"NextToken": None, "more": True}, 0),
     ],
 )
@@ -439,6 +441,30 @@ def test_a_page_that_names_a_next_one_fails_also_with_chosen_fields(
     content = json.dumps({rows: [{"id": "a", "n": "1"}], **others}).encode()
     outcome = kvctl("load", "--key", "id", "--value", "n", stdin=content)
     assert (outcome.code, stored_values(store)) == (code, {"a": "1"})
+
+
+def dynamodb_page(keys: str, cursor: dict | None) -> dict:
+    page = {"Items": [{"id": {"S": key}} for key in keys], "Count": len(keys)}
+    return page if cursor is None else page | {"LastEvaluatedKey": cursor}
+
+
+@pytest.mark.parametrize("pages", [["ab", "c"], ["", "a", "", "bc"], ["abc", ""], [""]])
+@pytest.mark.parametrize(("last_cursor", "code"), [(None, 0), ({}, 0), ({"id": {"S": "z"}}, 1)])
+def test_the_pages_of_a_dynamodb_scan_are_loaded_in_sequence(
+    pages: list[str], last_cursor: dict | None, code: int, kvctl: Command, store: FakeClient
+) -> None:
+    objects = [dynamodb_page(keys, {"id": {"S": "z"}}) for keys in pages[:-1]]
+    objects.append(dynamodb_page(pages[-1], last_cursor))
+    content = "".join(json.dumps(page, indent=4) for page in objects)
+    outcome = kvctl("load", "-q", "--key", "id.S", "--value", "id.S", stdin=content.encode())
+    assert (outcome.code, outcome.stderr.count("incomplete")) == (code, code)
+    assert stored_values(store) == {key: key for key in "".join(pages)}
+
+
+def test_a_rejected_object_with_a_key_is_not_a_page(kvctl: Command, store: FakeClient) -> None:
+    content = b'{"id":1,"v":"a"}{"id":2,"Items":[{"id":3,"v":"b"}]}'
+    outcome = kvctl("load", "--key", "id", "--value", "v", stdin=content)
+    assert (outcome.code, stored_values(store)) == (1, {"1": "a"})
 
 
 ROWS = b"key,value\na,1\nb,2\nc,3\n"

@@ -110,7 +110,7 @@ def test_a_dump_is_copied_exactly_under_new_keys(dump_format, kvctl):
     [
         *((line, []) for line in DUMP.splitlines()),
         (b'{"key":"cart","siblings":[{"value":"a","enc":"utf-8"},{"deleted":true}]}', []),
-        (DUMP.splitlines()[0], ["--value", "value"]),
+        (DUMP.splitlines()[2], ["--value", "total"]),
     ],
 )
 def test_a_json_dump_needs_a_format(line, options, kvctl, store):
@@ -119,7 +119,7 @@ def test_a_json_dump_needs_a_format(line, options, kvctl, store):
     assert (outcome.code, stored_values(store)) == (1, {})
     assert "`--format dump`" in outcome.stderr and "`--format json`" in outcome.stderr
     assert kvctl(*command, "--format", "json", stdin=line).code == 0
-    assert list(stored_values(store).values()) == ["/wA=" if options else line.decode()]
+    assert list(stored_values(store).values()) == ["42" if options else line.decode()]
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,8 @@ LATER_MS = 4102444800000
 WITH_TTL = {
     "JSON": b'{"key":"a","value":"1","ttl":60}{"key":"b","value":"2","ttl":null}',
     "another name": b'{"key":"a","value":"1","expiresAt":"noon"}{"key":"b","value":"2"}',
+    "two words": b'{"key":"a","value":"1","expiration_ttl":60}{"key":"b","value":"2"}',
+    "spelled out": b'{"key":"a","value":"1","time_to_live":60}{"key":"b","value":"2"}',
     "CSV": b"key,value,TTL\na,1,60\nb,2,-1\n",
     "pandas": b'{"columns":["key","value","ttl"],"data":[["a","1",60],["b","2",0]]}',
     "etcd": b'{"header":{"revision":4},"kvs":[{"key":"YQ==","value":"MQ==","lease":7587},'
@@ -76,23 +78,34 @@ def test_a_time_before_2001_is_a_mistaken_unit(
     assert "milliseconds" in outcome.stderr
 
 
-@pytest.mark.parametrize(("format", "expires_ms"), [("auto", LATER_MS), ("json", None)])
+@pytest.mark.parametrize("format", ["auto", "json"])
 def test_the_copy_of_a_dumped_value_keeps_its_expiry(
-    format: str, expires_ms: int | None, kvctl: Command, simulated: SimulatedStore
+    format: str, kvctl: Command, simulated: SimulatedStore
 ) -> None:
     simulated.client.put("a", "1", expires_ms=LATER_MS)
     options = ("--format", format, "--key-template", "copy:{key}", "--value", "value")
     assert kvctl("load", *options, stdin=kvctl("dump").stdout).code == 0
-    assert expiry_times(simulated) == {"a": LATER_MS, "copy:a": expires_ms}
+    assert expiry_times(simulated) == {"a": LATER_MS, "copy:a": LATER_MS}
 
 
-@pytest.mark.parametrize("option", ["--key=key", "--value=value", "--key-template={key}"])
 @pytest.mark.parametrize(
-    "content",
-    [b"key,value,ttl,expires_ms\na,1,60,5\n", b'{"key":"a","value":"1","ttl":60,"expires_ms":5}'],
+    ("options", "key"),
+    [("--key-template session:{key}", "session:live"), ("--key key --value value", "live")],
 )
-def test_with_chosen_fields_the_others_are_data(
-    content: bytes, option: str, kvctl: Command, simulated: SimulatedStore
+def test_chosen_columns_keep_a_session_expiring_and_an_expired_one_out(
+    options: str, key: str, kvctl: Command, simulated: SimulatedStore
 ) -> None:
-    outcome = kvctl("load", "-q", option, stdin=content)
+    content = b"key,value,expires_ms\nlive,1,%d\nover,2,978307200000\n" % LATER_MS
+    assert kvctl("load", *options.split(), stdin=content).code == 0
+    assert expiry_times(simulated) == {key: LATER_MS}
+
+
+@pytest.mark.parametrize(
+    "content", [b"id,ttl,expires_ms\na,60,5\n", b'{"id":"a","ttl":"60","expires_ms":"5"}']
+)
+def test_the_fields_of_a_whole_row_are_data(
+    content: bytes, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    outcome = kvctl("load", "-q", "--key=id", stdin=content)
     assert (outcome.code, outcome.stderr, expiry_times(simulated)) == (0, "", {"a": None})
+    assert simulated.values("a") == [b'{"id":"a","ttl":"60","expires_ms":"5"}']
