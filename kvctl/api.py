@@ -48,6 +48,8 @@ from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.health.checks import CLIENT_PROBE_TIMEOUT_S
 from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory, home_directory
+from kvctl.paths.fixture_guard import reject_guarded
+from kvctl.paths.selection import guarded_location
 from kvctl.processes.discovery import GRACE_S
 from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument
 from kvctl.schemas.copies import InspectDocument
@@ -180,6 +182,7 @@ class Cluster:
         """The cluster's name within its home directory."""
         self._is_persistent = bool(name)
         self._home = (home or home_directory()).absolute() if name else None
+        self._default_location = guarded_location(home, name)
         self._engine_name = engine
         self._temporary: TemporaryHome | None = None
         self.timeout_s = timeout_s
@@ -354,6 +357,7 @@ class Cluster:
 
         Recent clients are kept even if they are closed, for pytest's failure reports.
         """
+        client._default_location = self._default_location
         recent = self._clients[-_RECENT_CLIENTS:]
         older = self._clients[:-_RECENT_CLIENTS]
         still_open = [other for other in older if not other.closed]
@@ -1026,6 +1030,8 @@ class Cluster:
         return BuiltinEngine(self._engine_options())
 
     def _engine_options(self, remember: int = 0) -> EngineOptions:
+        if self._default_location:
+            reject_guarded(self._default_location)
         return EngineOptions(self.name, self.timeout_s, self._caller, self.home, remember)
 
     def _up_options(self) -> UpOptions:

@@ -21,7 +21,7 @@ from kvctl.client.scans import PageQuery, ScanGaps
 from kvctl.client.thread_slot import ThreadSlot
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
-from kvctl.paths.selection import unnamed_cluster
+from kvctl.paths.selection import default_location
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.protocol.client_messages import ClientStatus, Description, StatusDone
 from kvctl_node.protocol.status import NodeSnapshot
@@ -41,13 +41,13 @@ def connect_async(
     allow_stale: bool | None = None,
 ) -> AsyncClient:
     """Create an asyncio client for the built-in engine. See `kvctl.connect_async`."""
-    unnamed = None
+    location = None
     if (create := simulated_connect_async.get()) is None:
         directory, config = open_cluster(cluster, home)
-        unnamed = unnamed_cluster(cluster, home, directory.name)
+        location = default_location(home, directory.name)
         create = partial(AsyncClient, config, directory.keys)
     client = create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
-    client._unnamed = unnamed
+    client._default_location = location
     client.remember(remember)
     return client
 

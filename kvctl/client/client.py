@@ -37,7 +37,7 @@ from kvctl.client.thread_slot import ThreadSlot
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
 from kvctl.paths.fixture_guard import GuardedClient
-from kvctl.paths.selection import unnamed_cluster
+from kvctl.paths.selection import default_location
 from kvctl.text.node_names import sort_names, summarize_list
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, Quorum
@@ -102,13 +102,13 @@ def connect(
             limit is raised as needed.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
-    unnamed = None
+    location = None
     if (create := simulated_connect.get()) is None:
         directory, config = open_cluster(cluster, home)
-        unnamed = unnamed_cluster(cluster, home, directory.name)
+        location = default_location(home, directory.name)
         create = partial(Client, config, directory.keys)
     client = create(timeout_s=timeout_s, dc=dc, level=level, allow_stale=allow_stale)
-    client._unnamed = unnamed
+    client._default_location = location
     client.remember(remember)
     return client
 

@@ -11,6 +11,7 @@ from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import ClusterSummary, DoctorFinding
 from kvctl.errors import CopiedClusterError
 from kvctl.paths import cluster_directories, home_directory
+from kvctl.paths.fixture_guard import reject_guarded_home
 from kvctl.processes.discovery import find_nodes
 from kvctl_node.errors import StoreError
 
@@ -36,6 +37,8 @@ class Home:
             `KvctlError`: The default home directory cannot be determined.
         """
         self.path = home_directory() if path is None else path.absolute()
+        if path is None:
+            reject_guarded_home(self.path)
         self._lock_wait_s = lock_wait_s
 
     def clusters(self) -> list[ClusterSummary]:

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from kvctl.engine.base import Engine, EngineOptions
 from kvctl.errors import HomeError, SimulationError
 from kvctl.paths import DEFAULT_ENGINE, check_selection, choose_cluster, cluster_directory
-from kvctl.paths.fixture_guard import reject_guarded_selection
-from kvctl.paths.selection import unnamed_cluster
+from kvctl.paths.fixture_guard import Location, reject_guarded
+from kvctl.paths.selection import default_location
 from kvctl_node.errors import ConfigError, StoreError
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ def open_engine(options: EngineOptions, engine: str | None = None) -> Engine:
     """
     if url := _selected_url(options.cluster):
         if options.cluster is None:
-            reject_guarded_selection()
+            reject_guarded(Location(url, ""))
         return _load(ENGINES[url.partition("://")[0]].url)(options._replace(cluster=url))
     name = engine or recorded_engine(options.cluster, options.home)
     if name not in ENGINES:
@@ -68,6 +68,13 @@ def _selected_url(cluster: str | None) -> str | None:
     selected = os.environ.get("KVCTL_CLUSTER", "") if cluster is None else str(cluster)
     scheme, is_url, _ = selected.partition("://")
     return selected if is_url and scheme in ENGINES and ENGINES[scheme].url else None
+
+
+def _default_location(cluster: str | None, home: Path | None, name: str) -> Location | None:
+    """Return the location of a new client's cluster, or None if the caller has given it in full."""
+    if url := _selected_url(cluster):
+        return Location(url, "") if cluster is None else None
+    return default_location(home, name)
 
 
 def _is_simulated(cluster: str | None) -> bool:
@@ -132,7 +139,7 @@ def connect(
 
         return connect(remember=remember, **options)
     client = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect(**options)
-    client._unnamed = unnamed_cluster(cluster, home, client.cluster)
+    client._default_location = _default_location(cluster, home, client.cluster)
     return client
 
 
@@ -169,7 +176,7 @@ def connect_async(
     client = open_engine(EngineOptions(cluster, home=home, remember=remember)).connect_async(
         **options
     )
-    client._unnamed = unnamed_cluster(cluster, home, client.cluster)
+    client._default_location = _default_location(cluster, home, client.cluster)
     return client
 
 

@@ -1,7 +1,8 @@
 """Where clusters are stored on disk, whatever their engine.
 
 * `selection`: finds the home directory and its clusters, and selects the one that a command uses.
-* `fixture_guard`: keeps a test that has a cluster fixture from using the everyday cluster.
+* `fixture_guard`: keeps a test that has a cluster fixture from using the everyday home.
+* `guard_files`: passes that guard to a test's descendants. It loads psutil, so import it on demand.
 * `directory`: the files of one cluster, which only their owner can read.
 * `format_marker`: the file that locks out earlier releases and identifies a copied directory.
 * `lock`: lets only one command at a time modify a cluster.
@@ -9,7 +10,7 @@
 * `process_info`: reads a process's command line and environment. It also loads psutil.
 
 Every client command uses this package to find its cluster, so it must import quickly. Apart from
-the two modules that load psutil, it depends on no process, registry or socket code.
+the modules that load psutil, it depends on no process, registry or socket code.
 """
 
 from kvctl.paths.directory import (

@@ -1,74 +1,126 @@
-"""The guard that keeps a test with a cluster fixture away from the everyday cluster.
+"""The guard that keeps a test with a cluster fixture away from the everyday home.
 
-A *selection* is a pair of values of `KVCTL_HOME` and `KVCTL_CLUSTER`. While such a test runs, the
-pytest plugin lists the selections that its process had outside of any fixture. The list is an
-environment variable, so it also applies to child processes. A call that names no cluster can then
-neither use one of those selections, nor a client that was created with one.
+While such a test runs, a call that does not pass `home` cannot reach a cluster in an *everyday
+home*: one that pytest had outside of any fixture, or that it would have with fewer environment
+variables. The test's own clusters are exempt. A URL that `KVCTL_CLUSTER` held outside of the
+fixtures is guarded in the same way.
 
-A cluster that the call names, or that a fixture selects, is never affected.
+A test can clear its environment, so the guard is kept in three places:
+
+* In memory, for the test's process. Clients check it before each request, because they may be older
+  than the test.
+* In an environment variable, for child processes.
+* In a file that is named after the test's process, for a descendant that has lost that variable.
+  One that was given a `KVCTL_HOME` without it has been sent there on purpose.
 """
 
 import os
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from pathlib import Path
+from typing import NamedTuple, Self
+
+import msgspec
 
 from kvctl_node.errors import InvalidRequestError
 
-GUARD_VARIABLE = "KVCTL_GUARDED_SELECTIONS"
+GUARD_VARIABLE = "KVCTL_TEST_GUARD"
 
 
-def selection_in(variables: Mapping[str, str | None]) -> str:
-    """Return the selection that an environment makes, as one line."""
-    return repr((variables.get("KVCTL_HOME") or "", variables.get("KVCTL_CLUSTER") or ""))
+class Location(NamedTuple):
+    """Where a cluster is."""
 
-
-def encode_guard(selections: Iterable[str]) -> str:
-    """Return the value of `GUARD_VARIABLE` that guards these selections."""
-    return "\n".join(sorted(selections))
-
-
-def _is_guarded(selection: str) -> bool:
-    return selection in os.environ.get(GUARD_VARIABLE, "").split("\n")
-
-
-def reject_guarded_selection() -> None:
-    """Raise `InvalidRequestError` if a test forbids the cluster that the environment selects."""
-    if _is_guarded(selection_in(os.environ)):
-        raise InvalidRequestError(
-            "no cluster specified, and the cluster fixture of the running test has not selected "
-            "one yet",
-            hint="request the cluster fixture before this one, and connect only after it has "
-            "returned; to use another cluster on purpose, specify its name",
-        )
-
-
-class UnnamedCluster(NamedTuple):
-    """The cluster that the environment selected for a client."""
-
-    selection: str
-    home: str
+    place: str
+    """The real path of its home, or a URL."""
     name: str
 
-    def reject_during_test(self) -> None:
-        """Raise `InvalidRequestError` if a test is running that has a different cluster."""
-        if not _is_guarded(self.selection):
-            return
-        current = selection_in(os.environ)
-        own = selection_in({"KVCTL_HOME": self.home, "KVCTL_CLUSTER": self.name})
-        if current != own or _is_guarded(current):
-            raise InvalidRequestError(
-                "this client was created before the test's cluster fixture, for example at import "
-                f"time, so it would use cluster {self.name!r} instead of the test's cluster",
-                hint="call `kvctl.connect()` in the test or in a fixture, and give that client to "
-                "the application; to use this cluster on purpose, pass its name and `home`",
-            )
+    @classmethod
+    def in_home(cls, home: Path, name: str) -> Self:
+        return cls(os.path.realpath(home), name)
+
+
+class Guard(msgspec.Struct, frozen=True):
+    """The places that the running test must not reach by default, and its own clusters."""
+
+    homes: frozenset[str]
+    urls: frozenset[str] = frozenset()
+    own: frozenset[Location] = frozenset()
+
+    def forbids(self, location: Location) -> bool:
+        is_everyday = location.place in self.homes or location.place in self.urls
+        return is_everyday and location not in self.own
+
+
+active: Guard | None = None
+"""The guard of the test that this process is running. The pytest plugin sets it."""
+
+
+def guard_directory() -> Path:
+    """Return the directory of the guards' files, which must not depend on the environment."""
+    return Path(f"/tmp/kvctl-tests-{os.geteuid()}")
+
+
+def _has_guard_files() -> bool:
+    try:
+        return any(guard_directory().iterdir())
+    except OSError:  # No test has created the directory.
+        return False
+
+
+def current_guard() -> Guard | None:
+    """Return the guard of the test that runs in this process or has started it, if any."""
+    if active is not None:
+        return active
+    text = os.environ.get(GUARD_VARIABLE)
+    if not text and not os.environ.get("KVCTL_HOME") and _has_guard_files():
+        from kvctl.paths.guard_files import read_ancestor_guard  # noqa: PLC0415 - keeps `kvctl get` fast
+
+        text = read_ancestor_guard(guard_directory())
+    try:
+        return msgspec.json.decode(text, type=Guard) if text else None
+    except msgspec.DecodeError as error:
+        raise InvalidRequestError(
+            f"invalid {GUARD_VARIABLE}: {error}", hint="unset it; only the pytest plugin sets it"
+        ) from error
+
+
+def reject_guarded(location: Location) -> None:
+    """Raise `InvalidRequestError` if a test forbids a cluster that the environment selects."""
+    guard = current_guard()
+    if guard is None or not guard.forbids(location):
+        return
+    subject = "the everyday cluster"
+    if location.place in guard.homes:
+        subject = f"the everyday home {location.place}"
+    hint = (
+        "keep the KVCTL_HOME and KVCTL_CLUSTER that the fixture sets"
+        if guard.own
+        else "request the cluster fixture before this one, and connect only after it has returned"
+    )
+    raise InvalidRequestError(
+        f"a test with a cluster fixture cannot use {subject} by default",
+        hint=f"{hint}; to use another cluster on purpose, pass its name and `home`",
+    )
+
+
+def reject_guarded_home(home: Path) -> None:
+    """Like `reject_guarded`, for a call that applies to all clusters of the default home."""
+    location = Location.in_home(home, "")
+    guard = current_guard()
+    if guard is not None and all(own.place != location.place for own in guard.own):
+        reject_guarded(location)
 
 
 class GuardedClient:
     """The base of every client, which calls `_check_cluster` before it starts a request."""
 
-    _unnamed: UnnamedCluster | None = None
+    cluster: str
+    _default_location: Location | None = None
+    """The client's cluster if the environment chose its home, and None if the caller did."""
 
     def _check_cluster(self) -> None:
-        if self._unnamed is not None and GUARD_VARIABLE in os.environ:
-            self._unnamed.reject_during_test()
+        if active is not None and self._default_location and active.forbids(self._default_location):
+            raise InvalidRequestError(
+                "this client was created before the test's cluster fixture, for example at import "
+                f"time, so it would use cluster {self.cluster!r} instead of the test's cluster",
+                hint="call `kvctl.connect()` in the test or in a fixture, and give that client to "
+                "the application; to use this cluster on purpose, pass its name and `home`",
+            )

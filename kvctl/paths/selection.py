@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kvctl.errors import ClusterNotFoundError, HomeError
 from kvctl.paths.directory import HOME_HINT, ClusterDirectory
-from kvctl.paths.fixture_guard import UnnamedCluster, reject_guarded_selection, selection_in
+from kvctl.paths.fixture_guard import Location, current_guard, reject_guarded
 from kvctl.text.command_hints import Remedy
 from kvctl_node.config import NAME_PATTERN, ClusterConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -55,7 +55,11 @@ def home_directory() -> Path:
 
 
 def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
-    """Return the directory for a cluster name. Raises `ConfigError` if the name is invalid."""
+    """Return the directory for a cluster name.
+
+    Raises `ConfigError` if the name is invalid, and `InvalidRequestError` if `home` is None and a
+    running test forbids the default.
+    """
     scheme, is_url, _ = name.partition("://")
     if is_url:  # The rest of a URL may contain a password.
         raise ConfigError(
@@ -69,7 +73,10 @@ def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
             hint="use up to 32 lowercase letters, digits or dashes, starting with a letter",
             rejected=name,
         )
-    return ClusterDirectory((home or home_directory()) / "clusters" / name)
+    if home is None:
+        home = home_directory()
+        reject_guarded(Location.in_home(home, name))
+    return ClusterDirectory(home / "clusters" / name)
 
 
 def cluster_directories(home: Path | None = None) -> list[ClusterDirectory]:
@@ -101,8 +108,6 @@ def choose_cluster(requested: str | None = None, home: Path | None = None) -> st
             "the cluster name is empty",
             hint="specify a name, or omit -c to use KVCTL_CLUSTER or the only existing cluster",
         )
-    if requested is None and home is None:
-        reject_guarded_selection()
     named = requested or os.environ.get("KVCTL_CLUSTER")
     if named:
         return named
@@ -117,14 +122,21 @@ def choose_cluster(requested: str | None = None, home: Path | None = None) -> st
     )
 
 
-def unnamed_cluster(requested: str | None, home: Path | None, name: str) -> UnnamedCluster | None:
-    """Describe a new client's cluster, or return None if the caller has specified it."""
-    if requested is not None or home is not None:
+def default_location(home: Path | None, name: str) -> Location | None:
+    """Return the location of a new client's cluster, or None if the caller has passed its home."""
+    return None if home else Location.in_home(home_directory(), name)
+
+
+def guarded_location(home: Path | None, name: str) -> Location | None:
+    """Return the `default_location` of a new `Cluster`, unless no test's guard should apply to it.
+
+    A temporary cluster has no name. While a test has no cluster yet, a named one may be the value
+    of the project's own cluster fixture.
+    """
+    guard = current_guard()
+    if not name or (guard is not None and not guard.own):
         return None
-    try:
-        return UnnamedCluster(selection_in(os.environ), str(home_directory()), name)
-    except HomeError:  # A cluster that is selected by its URL needs no home.
-        return UnnamedCluster(selection_in(os.environ), "", name)
+    return default_location(home, name)
 
 
 def mark_as_temporary(home: Path) -> None:

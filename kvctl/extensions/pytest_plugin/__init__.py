@@ -21,6 +21,7 @@
 * `baseline`: the members, settings and gateways that a reset restores.
 * `fixture_uses`: detects which clusters a test obtains.
 * `selection`: points `kvctl.connect()` and child commands at the first of them, and at no other.
+* `guard`: keeps the test's other calls away from the everyday home.
 * `options`: the command-line options and configuration settings.
 * `assert_rewriting`: keeps pytest from recompiling kvctl's modules.
 * `checks`: implements `kvctl_check`.
@@ -50,6 +51,7 @@ from kvctl.extensions.pytest_plugin.factories import (
     USES,
 )
 from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
+from kvctl.extensions.pytest_plugin.selection import fixture_cluster
 from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
 from kvctl.extensions.pytest_plugin.simulation_report import SimulationReport
 from kvctl.extensions.pytest_plugin.simulation_setup import SimulationSetup
@@ -97,7 +99,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
     A named cluster, or a project's replacement for a cluster fixture, starts in pytest's usual
     order, because an earlier fixture may set `KVCTL_HOME`. If it started first, it could open the
     user's own cluster of that name, which the reset would erase. Until it has started, calls that
-    name no cluster fail.
+    would reach the everyday home fail.
     """
     uses = item.config.stash[USES]
     uses.begin_test()
@@ -204,7 +206,7 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> "Iterator[Callable[
 
         def start(*args: Any, **arguments: Any) -> "Cluster":
             arguments = options.with_common_options(request.config, arguments)
-            started.append(running.enter_context(kvctl.Cluster(*args, **arguments)))
+            started.append(running.enter_context(fixture_cluster(*args, **arguments)))
             request.config.stash[USES].selection.select(started[-1])
             return started[-1]
 

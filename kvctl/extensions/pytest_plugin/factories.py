@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-import kvctl
 from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.extensions.pytest_plugin.options import given, with_common_options
+from kvctl.extensions.pytest_plugin.selection import fixture_cluster
 from kvctl.extensions.pytest_plugin.shared_clusters import SharedClusters
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def kvctl_proc(**options: Any) -> "Callable[[pytest.FixtureRequest], Iterator[Cl
         arguments = with_common_options(config, configured | options)
         # A named cluster would outlive the temporary home of the test's first cluster.
         with config.stash[USES].selection.suspended():
-            cluster = kvctl.Cluster(**arguments)
+            cluster = fixture_cluster(**arguments)
         with cluster:
             name = request.fixturename
             assert name is not None

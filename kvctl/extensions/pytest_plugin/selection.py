@@ -2,16 +2,30 @@
 
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
+import kvctl
+
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from kvctl.api import Cluster
+    from kvctl.paths.fixture_guard import Guard
 
 _INHERITED = dict(os.environ)
 """The environment when pytest loaded the plugin, before any `conftest.py` could change it."""
+
+
+def fixture_cluster(*args: Any, **arguments: Any) -> "Cluster":
+    """Create a fixture's `Cluster`, which may be in the everyday home if it has a name."""
+    from kvctl.paths import home_directory  # noqa: PLC0415 - loads the configuration code
+
+    if arguments.get("name") and not arguments.get("home"):
+        arguments["home"] = home_directory()
+    return kvctl.Cluster(*args, **arguments)
 
 
 class Selection:
@@ -23,23 +37,29 @@ class Selection:
         """The values to restore after the test."""
         self._everyday: list[dict[str, str]] = [_INHERITED]
         """The environments in which the process ran outside of any fixture."""
-        self._guard = pytest.MonkeyPatch()
+        self._everyday_guard: Guard | None = None
+        self._clusters: set[tuple[Path, str]] = set()
+        """The home and name of each cluster that the test has obtained."""
+        self._enforced = ExitStack()
 
     def note_everyday(self) -> None:
         """Record the current selection as one that no test with a cluster may use."""
         self._everyday.append(dict(os.environ))
+        self._everyday_guard = None
 
     def guard(self) -> None:
-        """Forbid the everyday selections until the test ends, except that of its own cluster."""
-        from kvctl.paths import fixture_guard  # noqa: PLC0415 - loads the configuration code
+        """Forbid the everyday homes until the test ends, except for its own clusters."""
+        from kvctl.extensions.pytest_plugin import guard  # noqa: PLC0415 - loads the configuration code
 
-        guarded = {fixture_guard.selection_in(variables) for variables in self._everyday}
-        if self._selected:
-            guarded.discard(fixture_guard.selection_in(os.environ))
-        self._guard.setenv(fixture_guard.GUARD_VARIABLE, fixture_guard.encode_guard(guarded))
+        self._everyday_guard = self._everyday_guard or guard.everyday_guard(self._everyday)
+        self._enforced.close()
+        self._enforced.enter_context(guard.enforce(self._everyday_guard, self._clusters))
 
     def select(self, cluster: "Cluster") -> None:
         """Point the variables at `cluster`, unless the test has already obtained another."""
+        if (cluster.home, cluster.name) not in self._clusters:
+            self._clusters.add((cluster.home, cluster.name))
+            self.guard()
         if "KVCTL_HOME" not in self._selected:
             self._set({"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name})
 
@@ -51,14 +71,13 @@ class Selection:
         self._outside = {name: os.environ.get(name) for name in variables} | self._outside
         self._selected = variables
         os.environ.update(variables)
-        self.guard()
 
     def end_test(self) -> None:
         """Restore the variables, except those that a fixture's teardown has already restored."""
         self._adopt_changes()
         _assign(self._outside)
-        self._guard.undo()
-        self._selected, self._outside = {}, {}
+        self._enforced.close()
+        self._selected, self._outside, self._clusters = {}, {}, set()
 
     @contextmanager
     def suspended(self) -> Iterator[None]:

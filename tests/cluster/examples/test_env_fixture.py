@@ -1,5 +1,6 @@
 """Tests that the fixtures point an application at the test cluster."""
 
+import sys
 from pathlib import Path
 
 import pytest
@@ -359,9 +360,9 @@ import asyncio, os, subprocess, sys
 import kvctl, pytest
 from kvctl.extensions.pytest_plugin import factories
 
-AT_IMPORT = [kvctl.connect(), kvctl.client.connect()]
+AT_IMPORT = [kvctl.connect(), kvctl.client.connect(), kvctl.connect("default")]
 ASYNC_AT_IMPORT = kvctl.connect_async()
-NAMED = kvctl.connect("default")
+NAMED = kvctl.connect("default", home="home")
 everyday_proc = factories.kvctl_proc(name="default")
 
 def assert_refused():
@@ -420,6 +421,84 @@ def test_a_client_from_before_the_test_cluster_fails_instead_of_using_the_everyd
             with everyday.client() as client:
                 client.put("real", "data")
             code, output = project.pytest()
+        finally:
+            everyday.down(purge=True)
+    assert code == 0, output
+
+
+SAME_HOME_WITHOUT_VARIABLES = """
+import os, pwd, types
+
+pwd.getpwuid = lambda _, home=os.environ["HOME"]: types.SimpleNamespace(pw_dir=home)
+"""
+LOSES_THE_SELECTION = """
+import asyncio, os, subprocess, sys
+from unittest import mock
+import kvctl, pytest
+from kvctl.extensions.pytest_plugin import factories
+
+HOME = os.environ["HOME"]
+SHOP = kvctl.Cluster(name="shop")
+AT_IMPORT = [kvctl.connect(), kvctl.connect("shop"), kvctl.client.connect("shop"), SHOP.client()]
+ASYNC_AT_IMPORT = kvctl.connect_async("shop")
+neighbor = factories.kvctl_proc(name="neighbor", nodes=1)
+WRITES = [
+    *(lambda client=client: client.put("real", "test") for client in AT_IMPORT),
+    lambda: asyncio.run(ASYNC_AT_IMPORT.put("real", "test")),
+    SHOP.client,
+]
+NEW_WRITES = [
+    lambda: kvctl.connect("shop").put("real", "test"),
+    lambda: kvctl.Cluster(name="shop").client().put("real", "test"),
+]
+
+def assert_refused(*calls):
+    for call in calls:
+        with pytest.raises(kvctl.InvalidRequestError, match="cluster fixture"):
+            call()
+
+def run(line, **variables):
+    command = [sys.executable, "-m", "kvctl", *line.split()]
+    return subprocess.run(command, env={"HOME": HOME, **variables}, capture_output=True)
+
+def test_clients_from_import_time(kvctl_client):
+    assert_refused(*WRITES)
+
+def test_cleared_environment(kvctl_client):
+    with mock.patch.dict(os.environ, clear=True):
+        assert_refused(*WRITES, *NEW_WRITES, kvctl.connect, kvctl.Home)
+        kvctl_client.put("real", "test")
+        assert kvctl.connect("shop", home=SHOP.home).get("real").value == b"data"
+
+def test_child_without_the_environment(kvctl_client):
+    assert b"cluster fixture" in run("put real test").stderr
+    assert run("get real", KVCTL_HOME=str(SHOP.home)).stdout.strip() == b"data"
+
+def test_no_cluster():
+    assert run("get real").stdout.strip() == AT_IMPORT[1].get("real").value == b"data"
+
+def test_fixture_in_the_everyday_home(neighbor):
+    try:
+        assert_refused(*WRITES, *NEW_WRITES)
+        kvctl.connect().put("real", "test")
+    finally:
+        neighbor.down(purge=True)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="the test knows Linux's default home")
+def test_no_default_leads_a_test_to_the_everyday_home(tmp_path: Path) -> None:
+    user = tmp_path / "user"
+    project = Project(tmp_path, HOME=str(user), XDG_STATE_HOME="", KVCTL_HOME="", KVCTL_CLUSTER="")
+    project.write("tests/conftest.py", SAME_HOME_WITHOUT_VARIABLES)
+    project.write("tests/test_app.py", LOSES_THE_SELECTION)
+    with kvctl.Cluster(name="shop", home=user / ".local/state/kvctl", nodes=1) as everyday:
+        try:
+            with everyday.client() as client:
+                client.put("real", "data")
+                code, output = project.pytest("--kvctl-nodes", "1")
+                assert client.get("real").value == b"data"
         finally:
             everyday.down(purge=True)
     assert code == 0, output
