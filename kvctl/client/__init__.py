@@ -20,6 +20,7 @@ Public API:
 * `observing`: reads without read repair, for commands and views that only observe.
 * `results`: `GetResult`, `PutResult` and `Version`, which are decoded lazily. A read combines the
   siblings of a counter or a set into one version.
+* `cluster_time`: follows the cluster time that reads report, from which remaining TTLs count.
 * `resolution`: resolves a conflict in favor of one version.
 * `topology`: `ClusterMap`, the cluster's members and their token ranges.
 

@@ -507,6 +507,7 @@ class PendingGet(Pending):
             is_linearizable=self.is_linearizable,
             failover_dc=self.failover_dc,
         )
+        result.read_ms = reply.wall_ms or None
         if self.missing_primaries is not None:
             result.possibly_stale, result.missing_primaries = True, self.missing_primaries
             result._is_last_resort = True

@@ -235,6 +235,10 @@ class GetResult:
     or it had none and fell back on `allow_stale`. It may have missed a write or a delete.
     """
     _is_last_resort: bool = False
+    read_ms: int | None = None
+    """The cluster time of the read, in Unix milliseconds. Subtract it from `expires_ms` to get the
+    remaining TTL. None for an entry of a scan page, and on Cassandra.
+    """
     missing_primaries: tuple[str, ...] = ()
     """The primary replicas that did not respond to a `possibly_stale` read."""
 

@@ -241,5 +241,6 @@ def _show_value(run: Invocation, result: GetResult, *, is_only_key: bool, newlin
         run.out.note_if_table(f"revision {result.revision}")
     if run.out.is_terminal and (expires_ms := result.siblings[0].expires_ms) is not None:
         subject = "" if is_only_key else f"{escape_line(result.key)} "
-        left = format_duration(max(0.0, expires_ms / 1000 - time.time()))
+        now_ms = result.read_ms or time.time() * 1000
+        left = format_duration(max(0.0, (expires_ms - now_ms) / 1000))
         run.out.note_if_table(f"{subject}expires in {left}")

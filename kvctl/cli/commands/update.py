@@ -267,13 +267,13 @@ def _current_expiry(earlier: GetResult, read: Callable[[], GetResult]) -> int | 
 def _require_unexpired(expires_ms: int, latest: GetResult) -> None:
     """Raise `KeyExpiredError` if `expires_ms` has passed, or if a later read finds no value.
 
-    The cluster's clock decides expiry, and can differ from this machine's. A visible version that
-    expires no later proves that the time has not passed. The local clock is used only if another
-    write has extended or removed the expiry.
+    A visible version that expires no later proves that the time has not passed. The cluster time of
+    the read decides only if another write has extended or removed the expiry.
     """
     if any(version.expires_ms and version.expires_ms <= expires_ms for version in latest.siblings):
         return
-    if not latest.found or expires_ms <= time.time() * 1000:
+    assert latest.read_ms is not None
+    if not latest.found or expires_ms <= latest.read_ms:
         raise KeyExpiredError(
             f"the value that was read from key '{latest.text}' has since expired or been deleted; "
             "nothing was written",

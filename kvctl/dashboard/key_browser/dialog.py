@@ -190,6 +190,10 @@ class KeyBrowser(Dialog[BrowserPosition]):
         if not self._prompt.display:
             self.set_focus(self._table if is_list else self._details_pane)
 
+    @property
+    def _cluster_now_ms(self) -> int:
+        return self._monitor.now_ms + self._store.cluster_time.ahead_ms
+
     def update_content(self) -> None:
         """Show the list or the open key, with the current TTLs and the state of the replicas."""
         self._watch_for_recovery()
@@ -197,7 +201,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         unsaved = self._edits.resumable_keys
         self._unsaved_line.display = bool(unsaved)
         self._unsaved_line.show(_describe_unsaved(unsaved))
-        now_ms = self._monitor.now_ms
+        now_ms = self._cluster_now_ms
         entries = self._page.entries if self._page else ()
         has_types = any(entry.kind for entry in entries)
         rows = [_row(entry, now_ms, has_types=has_types) for entry in entries]
@@ -360,7 +364,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         if question and not await self._confirm((), question, seen):
             return
         ttl_s = parse_ttl_field(edit.draft.ttl)
-        expiry = describe_new_expiry(seen, ttl_s, self._monitor.now_ms)
+        expiry = describe_new_expiry(seen, ttl_s, self._cluster_now_ms)
         await self._write(
             Write(key, edit, f"wrote {abbreviate(key)}{expiry}"),
             partial(self._store.write, edit.base or seen, edit.draft.text.encode(), ttl_s),
@@ -379,7 +383,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
     async def _run_editor(self, initial: Edit, seen: GetResult, *, is_resumed: bool) -> Edit | None:
         """Return the edit that the user wants to save, or None if it was discarded."""
         expires_ms = seen.expires_ms
-        left = None if expires_ms is None else format_time_left(expires_ms, self._monitor.now_ms)
+        left = None if expires_ms is None else format_time_left(expires_ms, self._cluster_now_ms)
         editor = KeyEditor(
             initial.draft, time_left=left, data_type=seen.type or "value", is_resumed=is_resumed
         )
@@ -441,7 +445,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
                 result = await self._call(self._store.read, row.key)
                 entry = KeyEntry.from_result(result, preview_bytes=None)
                 has_types = len(row.cells) == len(TYPED_COLUMNS)
-                whole = _row(entry, self._monitor.now_ms, has_types=has_types)
+                whole = _row(entry, self._cluster_now_ms, has_types=has_types)
             lines.append(whole.to_line())
         self._report(send_to_clipboard(self.app, lines))
 

@@ -5,16 +5,17 @@ page. It stops at a limit, which keeps the browser responsive however large the 
 """
 
 import math
-import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import cached_property
 from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.analysis.keys.key_log import mentions_key
 from kvctl.client import GetResult, KeyValueClient, PutResult, ScanGaps, Version
+from kvctl.client.clock import monotonic
+from kvctl.client.cluster_time import ClusterTime
 from kvctl.client.observing import observe_key
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
 from kvctl.dashboard.key_browser import typed_edits
@@ -133,6 +134,9 @@ class KeyListing:
     def __len__(self) -> int:
         return len(self._entries)
 
+    def first_expiring_key(self) -> str | None:
+        return next((entry.key for entry in self._entries if entry.expires_ms), None)
+
     def page(self, number: int) -> KeyPage:
         """Return a page, or the nearest one that exists."""
         count = max(1, math.ceil(len(self) / PAGE_KEYS))
@@ -160,6 +164,7 @@ class KeyStore:
     def __init__(self, open_engine: Callable[[], Engine]) -> None:
         self._open_engine = open_engine
         self._resources = ExitStack()
+        self.cluster_time = ClusterTime()
 
     @cached_property
     def _engine(self) -> Engine:
@@ -178,10 +183,18 @@ class KeyStore:
     def list_keys(self, prefix: str) -> KeyListing:
         """Scan a prefix, and skip the ranges without a read quorum if the engine allows it."""
         gaps = ScanGaps() if self._supports(Capability.PARTIAL_SCANS) else None
-        return KeyListing(prefix, self._client.scan(prefix.encode(), gaps=gaps), gaps)
+        listing = KeyListing(prefix, self._client.scan(prefix.encode(), gaps=gaps), gaps)
+        if key := listing.first_expiring_key():
+            with suppress(StoreError):  # The TTLs then count from the last known cluster time.
+                self.read(key)
+        return listing
 
     def read(self, key: str) -> GetResult:
-        return observe_key(self._client, key.encode())
+        """Read a key, and learn the cluster time, which a scan does not report."""
+        began_s = monotonic()
+        result = observe_key(self._client, key.encode())
+        self.cluster_time.observe(result.read_ms, monotonic() - began_s)
+        return result
 
     def write(
         self, seen: GetResult, value: bytes | None, ttl_s: float | None = None
@@ -213,7 +226,7 @@ class KeyStore:
             self._engine.require(Capability.EXPIRY, "a TTL")
             return self._client.put(seen.key, value, context=context, ttl_s=ttl_s)
         expires_ms = seen.expires_ms if ttl_s is None else None
-        if expires_ms is not None and expires_ms <= time.time() * 1000:
+        if expires_ms is not None and expires_ms <= self.cluster_time.now_ms():
             raise KvctlError(
                 "the value has expired; nothing was written",
                 hint="press r to reload, then e to recover your text",

@@ -203,6 +203,7 @@ class GetCoordinator(RequestCoordinator):
             self._plan.degraded,
             self._explanation() if self._request.explain or self._request.lists else None,
             self._missing_primaries() if self._plan.fallbacks or self.missing_pending else (),
+            self.began.wall_ms,
         )
 
     def _missing_primaries(self) -> tuple[str, ...]:

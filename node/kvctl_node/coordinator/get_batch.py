@@ -65,6 +65,7 @@ class GetBatch(RequestBatch[ClientGet, Record]):
                     else record.content,
                     name,
                     acked,
+                    wall_ms=now_ms,
                 )
                 for index, (request, record) in records
                 if index not in detached

@@ -329,6 +329,8 @@ class GetDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=34):
     """The primary replicas that did not count, if fallback nodes completed the read quorum. If the
     key's range is moving, also those that the coordinator lacks for a write quorum of its other
     replica set. The result may then be stale."""
+    wall_ms: int = 0
+    """The cluster time at which the read began, from which a value's remaining TTL counts."""
 
 
 class ScanDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=35):

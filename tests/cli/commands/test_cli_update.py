@@ -25,9 +25,8 @@ both_kinds_of_key = pytest.mark.parametrize("key", ["doc", "lock"])
 
 @pytest.fixture(autouse=True)
 def simulated_time(simulated, monkeypatch):
-    clock = SimpleNamespace(time=simulated.wall, sleep=simulated.nodes.run_for)
+    clock = SimpleNamespace(sleep=simulated.nodes.run_for)
     monkeypatch.setattr(update, "time", clock)
-    return clock
 
 
 @both_kinds_of_key
@@ -210,13 +209,12 @@ def test_an_unknown_outcome_is_not_retried(kvctl, simulated):
 
 
 @both_kinds_of_key
-def test_the_expiry_is_kept_unless_a_ttl_is_given(kvctl, simulated, simulated_time, key):
+def test_the_expiry_is_kept_unless_a_ttl_is_given(kvctl, simulated, key):
     def expires_ms():
         return simulated.client.get(key).siblings[0].expires_ms
 
     simulated.client.put(key, "old", ttl_s=100)
     original_ms = expires_ms()
-    simulated_time.time = lambda: simulated.wall() + 3600  # Only the cluster's clock counts.
     assert kvctl("update", key, *UPPERCASE).code == 0
     assert expires_ms() == original_ms
     assert kvctl("update", key, "--ttl", "200s", *UPPERCASE).code == 0

@@ -1,5 +1,6 @@
 """Tests for conditional writes, counters and sets through both gateways of a running cluster."""
 
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -15,8 +16,10 @@ from kvctl import ConditionFailedError
 from kvctl.api import Cluster
 from kvctl.gateway.http_settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings
+from kvctl_node.errors import StoreError
 from tests.cluster.data.test_http_gateway import Reply
 from tests.support.ports import free_ports
+from tests.support.waiting import attempts
 
 pytestmark = pytest.mark.slow
 
@@ -173,3 +176,21 @@ def test_scripts_require_a_generated_password(gateways: Gateways) -> None:
             assert not client.exists("lin:mutex")
     finally:
         cluster.set_gateway(GatewaySettings(port=port))
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("skew_s", [3600, -3600])
+def test_a_lock_is_granted_once_after_the_cluster_time_has_moved(skew_s: int) -> None:
+    [port] = free_ports(1)
+    with Cluster(nodes=3, linearizable=["lock"]) as cluster, redis.Redis(port=port) as gateway:
+        cluster.set_gateway(GatewaySettings(port=port))
+        cluster.clock("n1", "n2", skew=f"{skew_s}s")
+        client = cluster.client()
+        for _ in attempts("every node to follow the skewed clocks"):
+            with suppress(StoreError):
+                times_ms = [client.get("k", via=node).read_ms for node in cluster.nodes]
+                if all(abs(time_ms / 1000 - time.time()) > 1800 for time_ms in times_ms):
+                    break
+        granted = [gateway.set("lock", "X", nx=True, ex=600) for _ in range(3)]
+        assert granted == [True, None, None]
+        assert 0 < gateway.ttl("lock") <= 601

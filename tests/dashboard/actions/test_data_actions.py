@@ -4,7 +4,6 @@ import math
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -15,7 +14,6 @@ from kvctl.client import Client
 from kvctl.dashboard.actions import example_conflict, resolve
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.actions.key_requests import ChangedMeanwhileError
-from kvctl.dashboard.key_browser import requests
 from kvctl.dashboard.key_browser.requests import KeyStore
 from kvctl.dashboard.key_browser.typed_edits import editable_content
 from kvctl.errors import KvctlError
@@ -33,8 +31,7 @@ def store(tmp_path: Path) -> Iterator[SimulatedStore]:
 
 
 @pytest.fixture
-def browser(store: SimulatedStore, monkeypatch: pytest.MonkeyPatch) -> Iterator[KeyStore]:
-    monkeypatch.setattr(requests, "time", SimpleNamespace(time=store.wall))
+def browser(store: SimulatedStore) -> Iterator[KeyStore]:
     with closing(KeyStore(lambda: store.engine)) as keys:
         yield keys
 

@@ -16,6 +16,7 @@ from kvctl.extensions.gateways.redis.expiry_commands import (
     expiring,
     parse_string_options,
 )
+from kvctl.extensions.gateways.redis.key_batch import PERMANENT, Lifetime
 from kvctl.extensions.gateways.redis.key_scheduler import Procedure
 from kvctl.extensions.gateways.redis.read_modify_write import (
     ABSENT,
@@ -67,12 +68,14 @@ def _create(
     gateway: KeyContext,
     reply: ReplySlot,
     key: bytes,
-    entry: Entry,
+    value: bytes,
+    lifetime: Lifetime,
     to_reply: Callable[[bytes | None], Value],
 ) -> None:
-    """Write `entry` unless the key exists, and reply with `to_reply(existing value)`."""
-    assert entry.value is not None
-    put = partial(gateway.batch.put, value=entry.value, expires_ms=entry.expires_ms)
+    """Write `value` unless the key exists, and reply with `to_reply(existing value)`."""
+    put = partial(
+        gateway.batch.put, value=value, ttl_s=lifetime.ttl_s, expires_ms=lifetime.expires_ms
+    )
     w = reply.session.w
 
     def steps() -> Procedure[Value]:
@@ -89,8 +92,8 @@ def set_atomically(
     gateway: KeyContext, reply: ReplySlot, arguments: list[bytes], options: StringOptions
 ) -> None:
     """Handle SET with NX, XX, GET or KEEPTTL."""
-    key, flags = arguments[1], options.flags
-    new = Entry(arguments[2], options.expires_ms(gateway.now_ms()))
+    key, value, flags = arguments[1], arguments[2], options.flags
+    lifetime = options.lifetime(gateway.now_ms())
     _require_linearizable(gateway, key, b" ".join([b"SET", *sorted(flags)]))
 
     def to_reply(old: bytes | None) -> Value:
@@ -101,10 +104,11 @@ def set_atomically(
     def modify(old: Entry) -> tuple[Entry | None, Value]:
         if old.value is None and b"XX" in flags:
             return None, None
-        return Entry(new.value, old.expires_ms) if b"KEEPTTL" in flags else new, to_reply(old.value)
+        expires_ms = old.expires_ms if b"KEEPTTL" in flags else options.expires_ms(gateway.now_ms())
+        return Entry(value, expires_ms), to_reply(old.value)
 
     if b"NX" in flags:
-        _create(gateway, reply, key, new, to_reply)
+        _create(gateway, reply, key, value, lifetime, to_reply)
     else:
         update_atomically(gateway, reply, arguments, modify)
 
@@ -112,7 +116,7 @@ def set_atomically(
 def _setnx(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     command, key, value = arguments
     _require_linearizable(gateway, key, command)
-    _create(gateway, reply, key, Entry(value), lambda old: int(old is None))
+    _create(gateway, reply, key, value, PERMANENT, lambda old: int(old is None))
 
 
 def _msetnx(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:

@@ -38,7 +38,7 @@ class KeyContext(ABC):
 
     @abstractmethod
     def now_us(self) -> int:
-        """Return the Unix time in microseconds."""
+        """Return the cluster time in Unix microseconds. It is current only after a read."""
 
     @abstractmethod
     def check_length(self, size_bytes: int) -> None:
@@ -49,7 +49,7 @@ class KeyContext(ABC):
         """Return True if the key can be read and written atomically."""
 
     def now_ms(self) -> int:
-        """Return the Unix time in milliseconds, from which TTLs count."""
+        """Return `now_us` in milliseconds."""
         return self.now_us() // 1000
 
     def read_key(self, reply: ReplySlot, key: bytes, to_value: Callable[[KeyState], Value]) -> None:
@@ -116,7 +116,7 @@ class GatewayContext(KeyContext):
         return monotonic()
 
     def now_us(self) -> int:
-        return time.time_ns() // 1000
+        return time.time_ns() // 1000 + self.scheduler.cluster_time.ahead_ms * 1000
 
     def check_length(self, size_bytes: int) -> None:
         if size_bytes > self.config.limits.value_bytes_max:

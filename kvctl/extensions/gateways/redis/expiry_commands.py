@@ -4,6 +4,9 @@ An expiry is an immutable part of a version. EXPIRE and PERSIST therefore write 
 again with `read_modify_write`. They cannot do that for a counter or a set, which consists of the
 versions of several nodes.
 
+A TTL counts from the cluster time. A command that reads its key first converts the TTL after that
+read, which reports the time. Any other command leaves the conversion to the client.
+
 Argument errors use the exact wording of Redis 7, and are detected in the same order.
 """
 
@@ -13,7 +16,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from kvctl.extensions.gateways.redis.command_context import BlockCommand, KeyContext
-from kvctl.extensions.gateways.redis.key_batch import KeyState
+from kvctl.extensions.gateways.redis.key_batch import PERMANENT, KeyState, Lifetime
 from kvctl.extensions.gateways.redis.read_modify_write import (
     ABSENT,
     Entry,
@@ -71,6 +74,14 @@ def _parse_time(
     return expires_ms
 
 
+def _parse_lifetime(command: bytes, text: bytes, form: _TimeFormat, now_ms: int) -> Lifetime:
+    """Convert the time argument of a put. Raise `InvalidRequestError` if it is invalid."""
+    expires_ms = _parse_time(command, text, form, now_ms, positive=True)
+    if form.is_relative:
+        return Lifetime(ttl_s=(expires_ms - now_ms) / 1000)
+    return Lifetime(expires_ms=expires_ms)
+
+
 class StringOptions(NamedTuple):
     """The options of SET or GETEX."""
 
@@ -85,6 +96,12 @@ class StringOptions(NamedTuple):
         if self.form is None:
             return None
         return _parse_time(self.command, self.time_text, self.form, now_ms, positive=True)
+
+    def lifetime(self, now_ms: int) -> Lifetime:
+        """Like `expires_ms`, for a put that follows no read."""
+        if self.form is None:
+            return PERMANENT
+        return _parse_lifetime(self.command, self.time_text, self.form, now_ms)
 
 
 def parse_string_options(command: bytes, options: list[bytes]) -> StringOptions:
@@ -114,8 +131,8 @@ def _setex(
     form: _TimeFormat, gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]
 ) -> None:
     command, key, text, value = arguments
-    expires_ms = _parse_time(command, text, form, gateway.now_ms(), positive=True)
-    gateway.scheduler.put(key, value, reply.session.w, reply.complete_put, expires_ms=expires_ms)
+    lifetime = _parse_lifetime(command, text, form, gateway.now_ms())
+    gateway.scheduler.put(key, value, reply.session.w, reply.complete_put, lifetime=lifetime)
 
 
 def _parse_conditions(options: list[bytes]) -> set[bytes]:
@@ -137,31 +154,34 @@ def _expire(
     """Handle EXPIRE and its variants."""
     command, _, text, *options = arguments
     conditions = _parse_conditions(options)
-    expires_ms = _parse_time(command, text, form, gateway.now_ms(), positive=False)
 
-    def applies(current_ms: int | None) -> bool:
-        return all(_CONDITIONS[name](current_ms or math.inf, expires_ms) for name in conditions)
+    def new_expiry() -> int:
+        return _parse_time(command, text, form, gateway.now_ms(), positive=False)
 
-    _change_expiry(gateway, reply, arguments, expires_ms, applies)
+    def applies(current_ms: int | None, new_ms: int) -> bool:
+        return all(_CONDITIONS[name](current_ms or math.inf, new_ms) for name in conditions)
+
+    new_expiry()  # Reject an invalid time before the read.
+    _change_expiry(gateway, reply, arguments, new_expiry, applies)
 
 
 def _persist(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    _change_expiry(gateway, reply, arguments, None, lambda current_ms: current_ms is not None)
+    _change_expiry(gateway, reply, arguments, lambda: None, lambda old_ms, _: old_ms is not None)
 
 
-def _change_expiry(
+def _change_expiry[Time: int | None](
     gateway: KeyContext,
     reply: ReplySlot,
     arguments: list[bytes],
-    expires_ms: int | None,
-    applies: Callable[[int | None], bool],
+    new_expiry: Callable[[], Time],
+    applies: Callable[[int | None, Time], bool],
 ) -> None:
-    """Set a key's expiry and reply with 1, provided that `applies(current expiry)` is true."""
+    """Set a key's expiry and reply with 1, provided that `applies(current, new)` is true."""
     command, key, *_ = arguments
 
     def modify(result: KeyState) -> tuple[Entry | None, int]:
-        kind = single_type(result)
-        if kind is None or not applies(result.siblings[0].expires_ms):
+        kind, expires_ms = single_type(result), new_expiry()
+        if kind is None or not applies(result.siblings[0].expires_ms, expires_ms):
             return None, 0
         if kind != "value":
             raise not_linearizable_error(f"{command.decode().upper()} is not supported on a {kind}")

@@ -13,6 +13,19 @@ from kvctl.client.results import DataType
 from kvctl_node.errors import StoreError
 
 
+class Lifetime(msgspec.Struct, frozen=True, gc=False):
+    """The expiry of a put that follows no read, as at most one of the client's two options.
+
+    A TTL stays a duration, so that the client can count it again if a node corrects its clock.
+    """
+
+    ttl_s: float | None = None
+    expires_ms: int | None = None
+
+
+PERMANENT = Lifetime()
+
+
 class KeyVersion(Protocol):
     """One sibling of a key."""
 
@@ -41,6 +54,8 @@ class KeyState(Protocol):
     def revision(self) -> int | None: ...
     @property
     def context(self) -> str | None: ...
+    @property
+    def read_ms(self) -> int | None: ...
 
 
 class Incremented(Protocol):
@@ -103,6 +118,7 @@ class KeyBatch(Protocol):
         key: bytes,
         value: bytes,
         *,
+        ttl_s: float | None = None,
         expires_ms: int | None,
         context: str | None = None,
         if_absent: bool = False,

@@ -12,7 +12,7 @@ from kvctl.extensions.gateways.redis.command_context import (
     RedisCommand,
 )
 from kvctl.extensions.gateways.redis.expiry_commands import parse_string_options
-from kvctl.extensions.gateways.redis.key_batch import KeyState
+from kvctl.extensions.gateways.redis.key_batch import PERMANENT, KeyState
 from kvctl.extensions.gateways.redis.key_scheduler import Procedure, Step
 from kvctl.extensions.gateways.redis.read_modify_write import (
     Entry,
@@ -125,15 +125,15 @@ def _get(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:
 
 
 def _set(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    expires_ms = None
+    lifetime = PERMANENT
     if len(arguments) > 3:
         options = parse_string_options(b"SET", arguments[3:])
         if options.flags:
             set_atomically(gateway, reply, arguments, options)
             return
-        expires_ms = options.expires_ms(gateway.now_ms())
+        lifetime = options.lifetime(gateway.now_ms())
     gateway.scheduler.put(
-        arguments[1], arguments[2], reply.session.w, reply.complete_put, expires_ms=expires_ms
+        arguments[1], arguments[2], reply.session.w, reply.complete_put, lifetime=lifetime
     )
 
 

@@ -28,8 +28,16 @@ from typing import Any, Final
 
 import msgspec
 
+from kvctl.client.cluster_time import ClusterTime
 from kvctl.client.request import ATTEMPT_MIN_S
-from kvctl.extensions.gateways.redis.key_batch import Completed, KeyBatch, KeyState
+from kvctl.client.results import GetResult
+from kvctl.extensions.gateways.redis.key_batch import (
+    PERMANENT,
+    Completed,
+    KeyBatch,
+    KeyState,
+    Lifetime,
+)
 from kvctl.extensions.gateways.redis.pacer import Pacer
 from kvctl_node.errors import StoreError, UnavailableError
 
@@ -63,7 +71,7 @@ class _KeyRequest(msgspec.Struct, gc=False):
     since: float
     """The arrival time of the request's first operation."""
     value: bytes = b""
-    expires_ms: int | None = None
+    lifetime: Lifetime = PERMANENT
     timeout_s: float = OPERATION_TIMEOUT_S
     procedure: Procedure[Any] | None = None
     step: Step | None = None
@@ -77,6 +85,7 @@ class KeyScheduler:
     def __init__(self, batch: KeyBatch, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic
         self._batch = batch
+        self.cluster_time = ClusterTime()
         self.pacer = Pacer()
         """The source of the operations of large multi-key commands."""
         self._active: dict[bytes, _KeyRequest] = {}
@@ -110,12 +119,12 @@ class KeyScheduler:
         w: int | None,
         callback: OutcomeCallback,
         *,
-        expires_ms: int | None = None,
+        lifetime: Lifetime = PERMANENT,
         timeout_s: float = OPERATION_TIMEOUT_S,
     ) -> None:
         """Queue an overwrite. Raise `InvalidRequestError` if the key or value is invalid."""
         self._batch.check(key, value)
-        self._add(key, PUT, w, callback, timeout_s, value, expires_ms)
+        self._add(key, PUT, w, callback, timeout_s, value, lifetime)
 
     def run[T](
         self,
@@ -183,7 +192,8 @@ class KeyScheduler:
                 self._batch.put(
                     key,
                     request.value,
-                    expires_ms=request.expires_ms,
+                    ttl_s=request.lifetime.ttl_s,
+                    expires_ms=request.lifetime.expires_ms,
                     w=request.replicas,
                     timeout_s=timeout_s,
                     on_done=self._on_put,
@@ -200,17 +210,17 @@ class KeyScheduler:
         callback: Callable[[Any], None],
         timeout_s: float,
         value: bytes,
-        expires_ms: int | None = None,
+        lifetime: Lifetime = PERMANENT,
     ) -> None:
         """Merge an operation into the key's last queued request, or queue a new one. HOT PATH."""
         if waiting := self._waiting.get(key):
             last = waiting[-1]
             if last.kind == kind and last.replicas == replicas and last.timeout_s == timeout_s:
                 last.callbacks.append(callback)
-                last.value, last.expires_ms = value, expires_ms
+                last.value, last.lifetime = value, lifetime
                 return
         self._activate_or_queue(
-            key, _KeyRequest(kind, replicas, [callback], self._now, value, expires_ms, timeout_s)
+            key, _KeyRequest(kind, replicas, [callback], self._now, value, lifetime, timeout_s)
         )
 
     def _activate_or_queue(self, key: bytes, request: _KeyRequest) -> None:
@@ -228,8 +238,13 @@ class KeyScheduler:
         self._unsent.append(key)
 
     def _on_get(self, pending: Completed[KeyState]) -> None:
-        error = pending.error
-        self._complete(pending.key, pending.result() if error is None else error)
+        key, error = pending.key, pending.error
+        if error is not None:
+            self._complete(key, error)
+            return
+        result = pending.result()
+        self.cluster_time.observe(result.read_ms, self._monotonic() - self._active[key].since)
+        self._complete(key, result)
 
     def _on_step(self, pending: Completed[object]) -> None:
         """Resume a procedure. Its next request goes ahead of those that are waiting for the key."""
@@ -237,7 +252,9 @@ class KeyScheduler:
         assert request.procedure is not None
         try:
             if pending.error is None:
-                request.step = request.procedure.send(pending.result())
+                if isinstance(result := pending.result(), GetResult):
+                    self.cluster_time.observe(result.read_ms, self._monotonic() - request.since)
+                request.step = request.procedure.send(result)
             else:
                 request.step = request.procedure.throw(pending.error)
         except StopIteration as stop:

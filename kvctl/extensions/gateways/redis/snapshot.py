@@ -132,6 +132,7 @@ class _Read(NamedTuple):
     elements: tuple[bytes, ...] = ()
     revision: None = None
     context: None = None
+    read_ms: None = None
 
 
 class _Sum(NamedTuple):
@@ -171,6 +172,7 @@ class _MemoryBatch:
         key: bytes,
         value: bytes,
         *,
+        ttl_s: float | None = None,
         expires_ms: int | None,
         context: str | None = None,
         if_absent: bool = False,
@@ -179,6 +181,8 @@ class _MemoryBatch:
         on_done: OnDone[object],
     ) -> None:
         self._check_length(len(value))
+        if ttl_s is not None:
+            expires_ms = self._now_ms + round(ttl_s * 1000)
         current, cause = self._current(key), None
         if if_absent and not current.deleted:
             cause = ConditionFailedError("the key already exists")

@@ -417,6 +417,7 @@ class Proposer(RequestCoordinator):
             tuple(quorum.acked),
             self._plan.degraded,
             explanation,
+            wall_ms=self.began.wall_ms,
         )
 
     def _fail(self, failed: Failed) -> None:

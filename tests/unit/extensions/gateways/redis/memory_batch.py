@@ -43,6 +43,8 @@ class MemoryBatch:
     Keys that start with `lin` are linearizable. Conditions and updates follow the node's own rules.
     """
 
+    now_ms: Callable[[], int]
+
     def __init__(self) -> None:
         self.objects: dict[bytes, StoredObject] = {}
         self.failures: dict[bytes, StoreError] = {}
@@ -75,11 +77,14 @@ class MemoryBatch:
         value: bytes | None,
         *,
         context: str | None = None,
+        ttl_s: float | None = None,
         expires_ms: int | None = None,
         if_absent: bool = False,
         **options: Any,
     ) -> None:
         self.contexts.append(context)
+        if ttl_s is not None:
+            expires_ms = self.now_ms() + round(ttl_s * 1000)
         revision = 0 if if_absent else None
         if context is not None:
             seen = decode_token(token_from_text(context), cluster_id=CLUSTER_ID, key=key)
@@ -197,6 +202,7 @@ class MemoryGateway:
         self.store = GatewayContext(
             cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, access=Access(password)
         )
+        self.batch.now_ms = self.store.now_ms
         self._script_jobs: list[Callable[[], None]] = []
         if scripts:
             worker: Any = InlineWorker()
