@@ -184,6 +184,7 @@ def test_a_step_that_may_pass_is_accepted(check, fields: str) -> None:
         ("run = 'kvctl link n1>n2 --first 1'\nengine = 'cassandra'", "does not support"),
         ("run = 'kvctl config set quorum=2'", "unknown setting 'quorum'"),
         ("run = 'kvctl config set mode=loose'", "'loose'"),
+        ("run = 'kvctl config set tracing.one_in=-1'", "tracing.one_in"),
         ("run = 'kvctl check --nodes 3'", "cannot be used with -c"),
         ("run = 'kvctl status -o mermaid'", "does not support -o mermaid"),
         ("run = 'kvctl nodetool n1 -- status'", "does not support"),
