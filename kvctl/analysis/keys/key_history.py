@@ -14,6 +14,7 @@ event files. The history points out such gaps.
 import heapq
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -71,6 +72,8 @@ class Write(WriteClock, frozen=True, kw_only=True):
     """Whether the write was acknowledged. If not, the client got an indeterminate outcome."""
     versions: int | None = None
     """The number of unexpired versions that the coordinator held after the write."""
+    request: str = ""
+    """The ID that the attempts of one request share, or "" if the log has none."""
     logged_dot: Dot | None = None
     """The dot that the coordinator reported to the client, if `renumbered` has changed it."""
 
@@ -105,6 +108,8 @@ class WriteEffect(NamedTuple):
     """The concurrent writes, whose versions remain as siblings."""
     seen: tuple[Write, ...] = ()
     """The latest writes that it had seen, even if a concurrent write had already replaced them."""
+    earlier_attempts: tuple[Write, ...] = ()
+    """The versions that the same request created on other coordinators."""
 
 
 _PLAIN_MODES = ("overwrite", "blind", "context")
@@ -186,6 +191,7 @@ def parse_write(event: KeyWritten) -> Write:
         bypassed=tuple(event.bypassed),
         is_sure=event.sure,
         versions=event.siblings,
+        request=event.request,
     )
 
 
@@ -220,10 +226,22 @@ def trace_effects(writes: Sequence[Write]) -> Iterator[WriteEffect]:
             continue
         current = [item for item in current if item.dot != write.dot or write.how == "paxos"]
         replaced = tuple(version for version in current if write.has_seen(version.dot))
-        siblings = tuple(version for version in current if not write.has_seen(version.dot))
+        # Replacing a retry also removes the attempts before it.
+        removed = [item for retry in replaced for item in _earlier_attempts(retry, current)]
+        kept = [item for item in current if not (write.has_seen(item.dot) or item in removed)]
+        attempts = _earlier_attempts(write, kept)
+        siblings = tuple(version for version in kept if version not in attempts)
         seen = replaced or tuple(_latest_ancestors(write, writes[:index]))
-        yield WriteEffect(write, replaced, siblings, seen)
-        current = [*siblings, write]
+        yield WriteEffect(write, replaced, siblings, seen, attempts)
+        current = [*kept, write]
+
+
+def _earlier_attempts(write: Write, versions: Sequence[Write]) -> tuple[Write, ...]:
+    """Return the `versions` that precede `write`, and belong to the same request."""
+    if not write.request:
+        return ()
+    earlier = takewhile(lambda version: version is not write, versions)
+    return tuple(version for version in earlier if version.request == write.request)
 
 
 def find_clock(dot: Dot, writes: Iterable[Write], actors: Mapping[str, int]) -> WriteClock | None:
@@ -313,6 +331,9 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
     subject = f"{noun.capitalize()} {format_dot(write.dot)}"
     retry = "a retry of " if write.is_retry else ""
     yield f"{write.node} coordinated {retry}{noun} {format_dot(write.dot)}."
+    if effect.earlier_attempts:
+        first = _format_dots(effect.earlier_attempts)
+        yield f"It is the client's retry of {first}, so they count as one {noun}."
     yield from _renumbering_facts(write)
     if write.has_own_clock:
         yield f"Its clock is {format_clock(write)}."

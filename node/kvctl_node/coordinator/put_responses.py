@@ -111,6 +111,7 @@ def record_write_event(
     seen = minted.answer
     # A retry that finds its overwrite stored does not know which versions that one superseded.
     is_retry = request.kind == PutKind.OVERWRITE and (*minted.dot, 0) in seen.vector + seen.detached
+    may_have_other_dot = request.attempt or not is_confirmed
     outbox.record(
         KeyWritten(
             key=request.key.decode("utf-8", "replace"),
@@ -127,6 +128,7 @@ def record_write_event(
             hinted=_acked_fallbacks(plan, acked),
             away=plan.unreachable if plan.degraded else (),
             sure=is_confirmed,
+            request=f"{request.client:x}-{request.sequence}" if may_have_other_dot else "",
         )
     )
 

@@ -128,6 +128,8 @@ class KeyWritten(KeyEvent, frozen=True, kw_only=True, tag="key_written"):
     bypassed: Sequence[str] = ()
     """The reachable primary replicas that the coordinator left out. Only old logs have any."""
     sure: bool = True
+    request: str = ""
+    """The request's ID, if the write is unconfirmed or a retry, and so may have several dots."""
 
 
 class WritesSkipped(NodeEvent, frozen=True, tag="writes_skipped"):

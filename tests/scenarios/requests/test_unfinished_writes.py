@@ -2,6 +2,7 @@
 
 import pytest
 
+from kvctl.analysis.keys.key_history import describe_write, trace_history
 from kvctl.client.client import DEFAULT_TIMEOUT_S, prefer_first_replica
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.network import LinkQuality
@@ -12,6 +13,7 @@ from kvctl_node.errors import FailureKind, IndeterminateError
 from kvctl_node.protocol.client_messages import Failed, PutDone
 from kvctl_node.protocol.link_fault import CLIENT
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaPut
+from tests.scenarios.requests.test_key_events import key_events
 from tests.scenarios.requests.test_primary_preference import DETECTION_S, Cluster, two_data_centers
 
 pytestmark = pytest.mark.slow
@@ -72,6 +74,16 @@ def test_both_attempts_are_one_version(blind, values):
     cluster = CutCluster()
     cluster.client.put(cluster.key, "new", blind=blind)
     assert cluster.values_after_heal() == values
+
+
+def test_the_history_shows_both_attempts_as_one_write():
+    cluster = CutCluster()
+    cluster.client.put(cluster.key, "new")
+    cluster.client.delete(cluster.key)
+    *_, first, retry, delete = trace_history(key_events(cluster, "k"))
+    assert retry.earlier_attempts == (first.write,)
+    assert "count as one write" in describe_write(retry)
+    assert (retry.siblings, delete.siblings) == ((), ())
 
 
 def test_a_finished_delete_leaves_no_tombstone_beside_a_later_value():
