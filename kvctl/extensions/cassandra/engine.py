@@ -119,10 +119,15 @@ class CassandraEngine(Engine):
             return Remedy("run {} to import the records of a backup", load)
         if usage == ("ring", "--compare"):
             return Remedy(
-                "Cassandra's ring is itself a ring of tokens; run {} for its shares, and {} for "
-                "the data that a new node would move",
+                "the comparison needs the built-in engine's table of token ranges; run {} to see "
+                "how even Cassandra's tokens are",
                 ("ring",),
-                ("node", "add", "--plan"),
+            )
+        if usage[-1] == "--dry-run":
+            return Remedy(
+                "the prediction models the built-in engine; once the fault is active, run {} to "
+                "see which quorums are missing",
+                ("status",),
             )
         if usage == ("update",):
             return Remedy(

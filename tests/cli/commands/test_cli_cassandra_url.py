@@ -46,6 +46,7 @@ def test_a_missing_feature_is_named(kvctl: Command, url: str, line: str) -> None
         ("bench --cleanup", ["kvctl bench --target URL --cleanup"]),
         ("backup monday", ["kvctl -c URL dump > FILE", "nodetool snapshot"]),
         ("restore monday", ["kvctl -c URL load DIR/records.jsonl.gz"]),
+        ("ring --compare", ["kvctl -c URL ring"]),
     ],
 )
 def test_a_refusal_names_the_command_that_works(

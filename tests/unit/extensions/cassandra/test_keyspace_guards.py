@@ -180,6 +180,17 @@ def test_only_the_data_center_that_loses_a_node_is_checked(create):
         assert "data center b" in servers.run("node", command, "n3", "--plan").stderr
 
 
+def test_a_plan_gives_the_share_of_copies_that_move(create):
+    plan = create(nodes=4).run("node", "add", "--plan", "-o", "json").document
+    assert plan["moved"] == pytest.approx(plan["shares"]["n5"]["after"])
+
+
+@pytest.mark.parametrize("command", ["kill", "pause", "isolate", "partition"])
+def test_a_dry_run_is_refused_with_an_alternative(create, command):
+    result = create(nodes=2).run(command, "n1", "--dry-run")
+    assert (result.code, "`kvctl status`" in result.stderr) == (ExitCode.USAGE, True)
+
+
 def test_a_keyspace_altered_during_a_change_stops_the_decommission(create, monkeypatch):
     servers, stream = create(nodes=2, replicas=1), Mock()
     monkeypatch.setattr(membership, "_stream", stream)
