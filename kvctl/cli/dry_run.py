@@ -20,7 +20,7 @@ from kvctl.health.availability import (
     format_share,
     uses_r_and_w,
 )
-from kvctl.health.quorum_costs import compare_quorums
+from kvctl.health.quorum_costs import compare_quorums, depends_on_coordinator
 from kvctl.health.quorum_summary import describe_quorum
 from kvctl.health.request_model import RequestModel
 from kvctl.health.status_report import assess_status
@@ -107,6 +107,8 @@ def _predict(
     quorums = compare_quorums(current.model, model)
     if ring.moving:  # The model leaves out the second quorum that a write to such a range needs.
         caveats += ("token ranges are moving",)
+    if depends_on_coordinator(model):
+        caveats += ("the outcome of a put depends on its coordinator",)
     return _Preview(
         replace(cluster_outlook(model), caveats=caveats, quorums=quorums),
         model,

@@ -12,7 +12,7 @@ from statistics import fmean
 
 from msgspec.structs import replace
 
-from kvctl.health.availability import ring_availability
+from kvctl.health.availability import distinct_sides, ring_availability
 from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl.health.request_model import RangeHealth, ReadAvailability, RequestModel
 from kvctl.schemas.faults import QuorumOutlook, StaleCause
@@ -33,6 +33,19 @@ def compare_quorums(before: RequestModel, after: RequestModel) -> tuple[QuorumOu
         _predict(name, before._replace(quorum=quorum), after._replace(quorum=quorum))
         for quorum, name in names.items()
     )
+
+
+def depends_on_coordinator(model: RequestModel) -> bool:
+    """Return whether a node may accept a put and then fail it, although another could complete it.
+
+    A node judges a put by the replicas that it reaches. It does not know that one of them rejects
+    writes, or that the replica that relays the put within a data center cannot reach another.
+    """
+    state = model.impairments
+    sides = distinct_sides(state.reach)
+    has_relays = isinstance(model.quorum, MultiDcQuorum) and len(model.quorum.centers) > 1
+    has_bridges = sum(map(len, sides)) > len(state.reach)
+    return len(sides) > 1 and (bool(state.read_only) or (has_relays and has_bridges))
 
 
 def readable_share(model: RequestModel) -> float:

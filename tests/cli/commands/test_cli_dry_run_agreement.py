@@ -7,7 +7,7 @@ Where the dry run says that a client may give up before it finds the right node,
 
 import math
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from kvctl import Client, Cluster, GetResult
 from kvctl.client import replies
+from kvctl.client.replies import REJECTIONS_MAX
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import StoreError
@@ -172,7 +173,8 @@ def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
     for words in in_force:
         subject.inject(*words)
     dry_run = kvctl(*previewed, "--dry-run", "-o", "json")
-    is_exact = "a client gives up" not in dry_run.stderr
+    may_give_up = "a client gives up" in dry_run.stderr
+    is_upper_bound = bool(dry_run.document["caveats"])
     trials = [Trial(row, ring) for row in dry_run.document["quorums"]]
     for trial in trials if in_force else ():
         subject.set_quorum(trial.quorum)
@@ -184,8 +186,13 @@ def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
     for trial in trials:
         subject.set_quorum(trial.quorum)
         trial.reread(subject.connect)
-        with nullcontext() if is_exact else mock.patch.object(replies, "REJECTIONS_MAX", math.inf):
-            assert trial.row == trial.row | trial.run(subject.connect, keys.pop())
+        with mock.patch.object(
+            replies, "REJECTIONS_MAX", math.inf if may_give_up else REJECTIONS_MAX
+        ):
+            shares = trial.run(subject.connect, keys.pop())
+        if is_upper_bound:
+            shares["put"] = max(shares["put"], trial.row["put"])
+        assert trial.row == trial.row | shares
     subject.recover_without_repair()
     for trial in trials:
         subject.set_quorum(trial.quorum)
@@ -193,7 +200,7 @@ def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
             trial.reread_on_each_primary(client)
         if not trial.row["stale"]:
             assert not trial.stale_reads, trial
-        elif trial.row["stale_cause"] in ("fallback_nodes", "allow_stale"):
+        elif trial.row["stale_cause"] in ("fallback_nodes", "allow_stale") and not is_upper_bound:
             assert trial.short_of_primaries, trial
 
 

@@ -99,6 +99,16 @@ def test_a_note_says_if_a_client_may_not_find_a_side(
         assert ("gives up" in kvctl("partition", "n1,n2", "--dry-run").stderr) == may_give_up
 
 
+def test_a_full_disk_makes_the_shares_upper_bounds_only_in_a_partition(
+    kvctl: Command, home: Path
+) -> None:
+    with faulty_store(home, plain_config(4)) as store:
+        assert "upper bound" not in kvctl("partition", "n1,n4", "--dry-run").stderr
+        store.inject("disk", "n2", "--full")
+        assert "upper bound" not in kvctl("kill", "n1", "--dry-run").stderr
+        assert "upper bound" in kvctl("partition", "n1,n4", "--dry-run").stderr
+
+
 def test_the_shares_are_upper_bounds_while_ranges_move(kvctl: Command, home: Path) -> None:
     with faulty_store(home, plain_config(4)) as store:
         hold_change(store.nodes, Phase.PENDING, remove=["n4"])
