@@ -11,8 +11,8 @@ Suggested reading order:
 5. `put`, `get`, `scan`: one coordinator per request type. Puts also use `put_states`,
    `read_before_write`, `plain_delete`, `fanout`, `put_responses`, `parked_put` and `log_trimming`.
    Gets use `read_repair`. `update` is the put of a counter or a set, and `restore` decodes the put
-   of a backup's record. `scan_digests` lets a scan read one replica of each range, and
-   `scan_relay` lets it read both sides of a network partition.
+   of a backup's record. `scan_merge` merges a scan's records, `scan_digests` lets it read one
+   replica of each range, and `scan_relay` lets it read both sides of a network partition.
    `unfinished_put` lets the client retry a put that has missed its quorum.
 6. `read_resolver`: merging the responses of replicas that disagree.
 7. `in_flight`: the request table, which delivers replies and deadlines to coordinators.

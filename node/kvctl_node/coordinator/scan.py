@@ -44,25 +44,12 @@ A scan is not a snapshot: concurrent writes may or may not appear.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import Enum, auto
 from itertools import chain
 
 import msgspec
 
-from kvctl_node.causality.dvvset import (
-    Sibling,
-    StoredObject,
-    decode_object,
-    drop_superseded_attempts,
-    encode_object,
-    make_tail,
-    merge_objects,
-)
-from kvctl_node.causality.expiry import without_expired
-from kvctl_node.causality.idempotency import decode_idempotency_log
-from kvctl_node.causality.register import ACTOR as REGISTER_ACTOR
-from kvctl_node.causality.register import is_proposal, to_proposal
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel, majority
 from kvctl_node.coordinator.base import (
@@ -73,13 +60,13 @@ from kvctl_node.coordinator.base import (
     UnfinishedRequest,
 )
 from kvctl_node.coordinator.scan_digests import DIGEST_RANGES_MAX, assign_hashes, find_unmatched
+from kvctl_node.coordinator.scan_merge import client_view, group_by_key, merge_copies
 from kvctl_node.coordinator.scan_relay import (
     NO_RELAY,
     Relay,
     decode_relay,
     entries_before,
     fit_entries,
-    position_of,
 )
 from kvctl_node.errors import (
     CORRUPTION_HINT,
@@ -567,86 +554,16 @@ class ScanCoordinator(RequestCoordinator):
         self, horizon: Position | None
     ) -> tuple[list[tuple[bytes, bytes]], Position | None]:
         """Return up to `limit` merged keys before the horizon, and the start of the next page."""
-        entries, divergent = _group_by_key(self._copies(horizon))
+        entries, divergent = group_by_key(self._copies(horizon))
         page: list[tuple[bytes, bytes]] = []
         size_bytes = 0
         for entry in entries:
             if len(page) == self._limit or size_bytes >= MERGED_BYTES_MAX:
                 return page, Position(entry.partition, entry.key)
             copies = divergent.get(entry.key)
-            content = self._client_view(_merge_copies(copies) if copies else entry.content)
+            merged = merge_copies(copies) if copies else entry.content
+            content = client_view(merged, self._request, self.began.wall_ms)
             if content:
                 page.append((entry.key, content))
                 size_bytes += len(content)
         return page, horizon
-
-    def _client_view(self, content: bytes) -> bytes:
-        """Return a merged object as the client receives it, or b"" if the scan omits it. HOT PATH.
-
-        Most objects need no change, and are not encoded again.
-        """
-        visible = stored = decode_object(content)
-        if not _is_plain_value(stored):
-            visible = without_expired(stored, self.began.wall_ms)
-            if visible.deleted:
-                return b""
-            if is_proposal(visible):
-                visible = to_proposal(visible).client_view()
-        request = self._request
-        if request.conflicts_only and len(visible.versions) < 2:
-            return b""
-        if request.keys_only:
-            visible = _without_values(visible, with_expiry=request.with_expiry)
-        return content if visible is stored else encode_object(visible)
-
-
-def _group_by_key(
-    copies: Sequence[ScanEntry],
-) -> tuple[list[ScanEntry], dict[bytes, list[ScanEntry]]]:
-    """Return one entry per key in scan order, and all copies of the keys whose objects differ.
-
-    A key determines its token range, so the key alone identifies a position. HOT PATH.
-    """
-    by_key = {copy.key: copy for copy in copies}
-    divergent: dict[bytes, list[ScanEntry]] = {
-        copy.key: [] for copy in copies if copy.content != by_key[copy.key].content
-    }
-    if divergent:
-        for copy in copies:
-            if copy.key in divergent:
-                divergent[copy.key].append(copy)
-    return sorted(by_key.values(), key=position_of), divergent
-
-
-def _merge_copies(copies: Sequence[ScanEntry]) -> bytes:
-    """Return the encoded merge of a key's records."""
-    merged, *others = map(decode_object, {copy.content for copy in copies})
-    for other in others:
-        merged = merge_objects(merged, other)
-    logs = map(decode_idempotency_log, {copy.recent for copy in copies})
-    requests = [request for log in logs for request in log.applied]
-    return encode_object(drop_superseded_attempts(merged, requests))
-
-
-def _is_plain_value(stored: StoredObject) -> bool:
-    """Return whether an object is a single value that neither expires nor is linearizable."""
-    if len(stored.siblings) != 1:
-        return False
-    [only] = stored.siblings
-    return only.value is not None and type(only.tail) is int and only.actor != REGISTER_ACTOR
-
-
-def _without_values(stored: StoredObject, *, with_expiry: bool) -> StoredObject:
-    siblings = tuple(
-        Sibling(
-            sibling.actor,
-            sibling.counter,
-            None if sibling.value is None else b"",
-            *sibling.request,
-            tail=sibling.tail
-            if sibling.type
-            else make_tail(0, sibling.expires_ms if with_expiry else None),
-        )
-        for sibling in stored.siblings
-    )
-    return StoredObject(stored.context, siblings, stored.overtaken)

@@ -24,19 +24,17 @@ another node, the relayed responses therefore stop counting, and the client retu
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Sequence
-from operator import attrgetter
 from typing import Final
 
 import msgspec
 
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.idempotency import decode_idempotency_log
+from kvctl_node.coordinator.scan_merge import position_of
 from kvctl_node.errors import ProtocolError
 from kvctl_node.ports import Position
 from kvctl_node.protocol.peer_messages import ScanEntry
 from kvctl_node.replication.replica.range_scan import END_OF_SCAN
-
-position_of = attrgetter("partition", "key")
 
 
 class Relay(msgspec.Struct, array_like=True, frozen=True):
