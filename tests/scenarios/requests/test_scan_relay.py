@@ -11,7 +11,7 @@ from kvctl.client.scans import ScanGaps
 from kvctl.extensions.simulated_cluster.client import SimulatedClient
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl_node.coordinator import scan as scan_coordinator
-from kvctl_node.coordinator.scan_relay import Relay
+from kvctl_node.coordinator.scan_relay import Relay, fit_entries
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.client_messages import ClientScan, Failed, FailureCause, ScanDone
 from kvctl_node.protocol.link_fault import CLIENT
@@ -130,6 +130,14 @@ def test_relay_from_another_partition_map_does_not_count():
 )
 def test_malformed_relay_is_invalid(relay):
     assert ScanCluster().scan("n1", relay=relay).kind == FailureKind.INVALID
+
+
+def test_relay_ends_after_all_copies_of_the_key_that_fills_it():
+    first, copy, second = (
+        ScanEntry(0, key, fill * 100, b"")
+        for key, fill in [(b"a", b"1"), (b"a", b"2"), (b"b", b"1")]
+    )
+    assert fit_entries([second, first, first, copy], None, 50) == ([first, copy], (0, b"b"))
 
 
 def test_complete_scan_reads_the_first_side_again_after_the_fallback_nodes_of_the_second():
