@@ -292,7 +292,7 @@ class _Table:
 
     def _find_attributes(self, *, is_decoded: bool) -> Attributes:
         names = () if self._value is None else tuple(self._names)
-        key = self._name(self.key_index) if self._template is None else None
+        key = tuple(map(self._name, self._key_columns))
         value = "" if self._value is None else self._name(self._value)
         return find_attributes(names, key=key, value=value, is_decoded=is_decoded)
 

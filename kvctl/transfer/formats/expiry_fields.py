@@ -26,11 +26,12 @@ IGNORE_TTL_HINT = "pass --ignore-ttl to store such records permanently"
 _SUBJECT = "key|value|record|item|entry|cache|session"
 _EXPIRY = "p?ttl|timetolive|expir(?:es?|y|ation)"
 _QUALIFIER = (
-    "at|in|on|after|date|time|stamp|ts|unix|epoch|utc|left|remaining|m?s|millis|"
+    "at|in|after|time|stamp|ts|unix|epoch|utc|left|remaining|m?s|millis|"
     "(?:milli)?sec(?:ond)?s?|min(?:ute)?s?|hours?|days?"
 )
 _NAME = re.compile(f"(?:{_SUBJECT})?(?:{_EXPIRY})(?:{_EXPIRY}|{_QUALIFIER}){{0,3}}")
 """A name without separators. Another subject, as in `passport_expiry`, is not the record."""
+_DATE_NAME = re.compile(f"(?:{_EXPIRY})(?:on|date(?:time)?)")
 _NEVER = ("", "0", "-1", "false", "never", "none", "null")
 """The ways in which other stores say that a key does not expire."""
 
@@ -38,6 +39,11 @@ _NEVER = ("", "0", "-1", "false", "never", "none", "null")
 def is_expiry_field(name: str) -> bool:
     """Return True for `expires_ms`, `ttl`, `timeToLive` and similar names."""
     return bool(_NAME.fullmatch(join_words(name)))
+
+
+def is_expiry_date_field(name: str) -> bool:
+    """Return True for a name such as `expiry_date`, which a product or a card can have too."""
+    return bool(_DATE_NAME.fullmatch(join_words(name)))
 
 
 def read_expiry(key: str, fields: Mapping[str, str], *, ignore_ttl: bool) -> tuple[int, ...]:

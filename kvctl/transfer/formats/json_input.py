@@ -179,7 +179,7 @@ def _parse_dump_record(options: ReadOptions, report: InputReport, text: bytes) -
         if ignored:
             fields = parse_fields(text)
             found = find_attributes(
-                tuple(fields), key="key", value="value", is_decoded="enc" in fields
+                tuple(fields), key=("key",), value="value", is_decoded="enc" in fields
             )
             if not ignored.isdisjoint(found.names):
                 ignored.difference_update(found.expiry)

@@ -55,10 +55,11 @@ def parse_object(
     path = enclosing_objects(fields, value_field)
     if options.format == "auto" and not _FORMAT_FIELDS.isdisjoint(fields):
         _reject_partial_record(key, *path[0])
-    key_field = template.fields[0] if template.is_plain else None
     for depth, (enclosing, name) in enumerate(reversed(path)):
         # An outer object's expiry covers all that it contains, but its encoding does not.
-        found = find_attributes(tuple(enclosing), key=key_field, value=name, is_decoded=depth > 0)
+        found = find_attributes(
+            tuple(enclosing), key=template.fields, value=name, is_decoded=depth > 0
+        )
         record = apply_attributes(found, record, enclosing, options)
     return record
 

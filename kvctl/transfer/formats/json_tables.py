@@ -30,6 +30,10 @@ from kvctl.transfer.formats.reader_types import quote_text
 INDEX = "index"
 """The name that selects the row labels, unless a column has that name."""
 _COLUMNS_MAX = 1000
+_PAGE_FIELDS = frozenset(
+    {"Items", "Count", "ScannedCount", "LastEvaluatedKey", "NextToken", "ConsumedCapacity"}
+    | {"ResponseMetadata", "$metadata"}  # The SDKs add these.
+)
 _DIGITS = re.compile(r"\d+")
 _KINDS = dict.fromkeys(b"-0123456789", ord("0")) | {ord("f"): ord("t")}
 """Maps the first byte of a JSON value to one that is the same for all values of its type."""
@@ -64,7 +68,7 @@ def _is_empty(raw: msgspec.Raw) -> bool:
 
 def find_page(fields: Fields) -> JsonTable | None:
     """Return the items of one page of a DynamoDB scan, or None for any other object."""
-    if "Items" not in fields or not is_list(fields["Items"]):
+    if "Items" not in fields or not fields.keys() <= _PAGE_FIELDS or not is_list(fields["Items"]):
         return None
     rows = zip(repeat(None), parse_list(fields["Items"]))
     return _table("the objects in 'Items'", rows, is_certain=True)

@@ -5,8 +5,9 @@ found that field by its name or `--value` selected it. So the choice of a key or
 nothing else about a record: an attribute is applied, or the record is rejected. If the whole row or
 object is the value, its fields are data, and the record has no attributes.
 
-An encoding describes the field named `value`. If there is none, it could describe any field, so a
-record is rejected if the selected one is valid base64.
+An encoding describes the field named `value`, or else the only one with a name such as `content`.
+Without either, it could describe any field, so a record is rejected if the selected one is valid
+base64.
 """
 
 import re
@@ -15,7 +16,12 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
-from kvctl.transfer.formats.expiry_fields import is_expiry_field, read_expiry
+from kvctl.transfer.formats.expiry_fields import (
+    EXPIRES_MS,
+    is_expiry_date_field,
+    is_expiry_field,
+    read_expiry,
+)
 from kvctl.transfer.formats.jsonl import from_base64
 from kvctl.transfer.formats.reader_types import (
     LoadedRecord,
@@ -27,6 +33,7 @@ from kvctl.transfer.formats.reader_types import (
 
 VALUE_FIELDS = ("value", "expiring_value")
 """The names of a plain value in kvctl's own records."""
+_CONTENT_FIELDS = ("content", "data", "body", "payload")
 _ENCODING_NAME = re.compile("(?:value|content)?enc(?:oding)?")
 _BASE64_FLAG_NAME = re.compile("(?:is)?base64(?:encoded)?")
 _TRUE = ("true", "t", "1", "1.0", "yes")
@@ -69,6 +76,7 @@ class Attributes(NamedTuple):
 
     def _decode(self, record: LoadedRecord, marker: str) -> LoadedRecord:
         key, text = record.key, (record.versions[0] or b"").decode("latin-1")
+        text = text.replace("\r", "").replace("\n", "")  # MIME wraps base64 in lines.
         if len(record.versions) > 1 or record.types:
             raise RefusedRecordError(
                 key,
@@ -89,21 +97,27 @@ class Attributes(NamedTuple):
 
 @lru_cache(maxsize=256)
 def find_attributes(
-    names: tuple[str, ...], *, key: str | None, value: str, is_decoded: bool = False
+    names: tuple[str, ...], *, key: tuple[str, ...], value: str, is_decoded: bool = False
 ) -> Attributes:
-    """Return the attributes among `names`, given the fields that are the key and the value.
+    """Return the attributes among `names`, given the fields of the key and the value.
 
     `is_decoded` is True if the reader has already applied the `enc` of a dump.
     """
-    selected = {normalize_name(name) for name in (key, value) if name}
+    value = normalize_name(value)
+    selected = {value} | ({*map(normalize_name, key)} - {EXPIRES_MS})
     others = [name for name in names if normalize_name(name) not in selected]
-    is_value_field = normalize_name(value) in VALUE_FIELDS
-    has_value_field = any(normalize_name(name) in VALUE_FIELDS for name in names)
-    may_be_encoded = not is_decoded and (is_value_field or not has_value_field)
+    expiry = [*filter(is_expiry_field, others)]
+    if value in VALUE_FIELDS:
+        expiry += filter(is_expiry_date_field, others)
+    present = {*map(normalize_name, names)}
+    described = (
+        {value} & {*VALUE_FIELDS} or present & {*VALUE_FIELDS} or present & {*_CONTENT_FIELDS}
+    )
+    may_be_encoded = not is_decoded and (value in described or not described)
     return Attributes(
-        tuple(filter(is_expiry_field, others)),
+        tuple(expiry),
         tuple(filter(_is_encoding_field, others)) if may_be_encoded else (),
-        is_encoding_certain=is_value_field,
+        is_encoding_certain=described == {value},
     )
 
 

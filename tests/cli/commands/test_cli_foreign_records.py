@@ -461,8 +461,11 @@ def test_the_pages_of_a_dynamodb_scan_are_loaded_in_sequence(
     assert stored_values(store) == {key: key for key in "".join(pages)}
 
 
-def test_a_rejected_object_with_a_key_is_not_a_page(kvctl: Command, store: FakeClient) -> None:
-    content = b'{"id":1,"v":"a"}{"id":2,"Items":[{"id":3,"v":"b"}]}'
+@pytest.mark.parametrize("field", [b'"id":2', b'"customer":"al"'])
+def test_a_rejected_order_with_items_is_not_a_page(
+    field: bytes, kvctl: Command, store: FakeClient
+) -> None:
+    content = b'{"id":1,"v":"a"}{%b,"Items":[{"id":1,"v":"b"}]}' % field
     outcome = kvctl("load", "--key", "id", "--value", "v", stdin=content)
     assert (outcome.code, stored_values(store)) == (1, {"1": "a"})
 

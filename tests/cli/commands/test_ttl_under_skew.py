@@ -62,7 +62,7 @@ def test_a_lock_is_granted_once_until_its_ttl_ends(redis, simulated):
     [
         *("SET doc v EX 60", "PSETEX doc 60000 v", "EXPIRE doc 60", "SET lock v XX EX 60"),
         *("GETEX lock PX 60000", "MULTI; SET lock v EX 60; EXEC", "MULTI; EXPIRE lock 60; EXEC"),
-        "EXPIREAT doc {in_a_minute}",
+        *("EXPIREAT doc {in_a_minute}", "DEL lock; SET lock v NX EXAT {in_a_minute}"),
     ],
 )
 def test_the_gateway_counts_a_ttl_from_the_cluster_time(redis, simulated, commands):

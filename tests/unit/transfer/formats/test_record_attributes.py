@@ -148,7 +148,7 @@ def test_a_ttl_by_any_name_rejects_its_record(
     write: Callable[[Document], bytes], line: str
 ) -> None:
     document = {"key": "k", "value": "v", "note": "v"}
-    for name in ("ttl", "expiration_ttl", "time_to_live", "TimeToLive", "Expires On", "cache-ttl"):
+    for name in ("ttl", "expiration_ttl", "time_to_live", "TimeToLive", "Expires In", "cache-ttl"):
         content = write(document | {name: 60})
         [rejected] = read(content, line)
         assert repr(name) in str(rejected)
@@ -168,10 +168,15 @@ def test_a_ttl_by_any_name_rejects_its_record(
         ({"key": "k", "value": "aGk=", "enc": "utf-8", "base64": True}, "--value value", b"aGk="),
         ({"key": "k", "value": "6869", "enc": "hex"}, "--value value", b"6869"),
         ({"key": "k", "value": "aGk=", "enc": "base64", "name": "John"}, "--value name", b"John"),
-        ({"key": "k", "data": "aGk=", "enc": "base64", "name": "a.txt"}, "--value name", b"a.txt"),
+        ({"key": "k", "img": "aGk=", "enc": "base64", "name": "a.txt"}, "--value name", b"a.txt"),
+        ({"key": "k", "content": "aGk=", "encoding": "base64", "n": "main"}, "--value n", b"main"),
+        ({"key": "k", "content": "aG\nk=\n", "encoding": "base64"}, "--value content", b"hi"),
+        ({"key": "k", "data": "aGk=", "body": "aGk=", "enc": "base64"}, "--value data", None),
+        ({"key": "k", "name": "tea", "expiry_date": "2031-01-02"}, "--value name", b"tea"),
+        ({"key": "k", "value": "v", "expiry_date": "2031-01-02"}, "--value value", None),
         ({"key": "k", "ttl": 60}, "--value ttl", b"60"),
         ({"ttl": "k", "value": "v"}, "--key ttl --value value", b"v"),
-        ({"key": "k", "data": "aGk=", "enc": "base64"}, "--value data", None),
+        ({"key": "k", "img": "aGk=", "enc": "base64"}, "--value img", None),
         ({"key": "k", "value": "not base64", "base64": True}, "", None),
     ],
 )
@@ -211,6 +216,17 @@ def test_an_encoding_that_is_not_applied_is_reported(encoding: str, ignored: set
     content, report = as_lines({"key": "k", "value": "6869", "encoding": encoding}), InputReport()
     assert len([*read_entries(iter([content]), InputOptions().validated(), report)]) == 1
     assert report.ignored_fields == ignored
+
+
+@pytest.mark.parametrize("write", [as_lines, as_columns])
+def test_a_part_of_the_key_is_data_unless_it_is_expires_ms(
+    write: Callable[[Document], bytes],
+) -> None:
+    content = write({"expiry": "june", "expires_ms": LATER_MS, "price": 5})
+    loaded = read(content, "--key-template {expiry}:{expires_ms} --value price")
+    assert loaded == [LoadedRecord(f"june:{LATER_MS}", (b"5",), (LATER_MS,))]
+    loaded = read(write({"expiry": "june", "price": 5}), "--key-template o:{expiry} --value price")
+    assert loaded == [LoadedRecord("o:june", (b"5",))]
 
 
 def test_a_base64_flag_cannot_describe_siblings() -> None:
