@@ -272,8 +272,7 @@ def _require_unexpired(expires_ms: int, latest: GetResult) -> None:
     """
     if any(version.expires_ms and version.expires_ms <= expires_ms for version in latest.siblings):
         return
-    assert latest.read_ms is not None
-    if not latest.found or expires_ms <= latest.read_ms:
+    if not latest.found or expires_ms <= (latest.read_ms or time.time() * 1000):
         raise KeyExpiredError(
             f"the value that was read from key '{latest.text}' has since expired or been deleted; "
             "nothing was written",

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from kvctl.cli.commands import update
-from kvctl.client import Client
+from kvctl.client import Client, GetResult
 from kvctl.errors import LockedError
 from kvctl.paths import lock
 from kvctl.paths.directory import UPDATE_LOCK_PREFIX
@@ -245,6 +245,11 @@ def test_an_update_lives_as_long_as_a_concurrent_renewal(kvctl, simulated, key, 
     assert simulated.values(key) == values
     [expires_ms] = {version.expires_ms for version in simulated.client.get(key).siblings}
     assert expires_ms / 1000 - simulated.wall() > 900
+
+
+def test_a_read_without_a_cluster_time_still_shows_that_a_value_is_gone():
+    with pytest.raises(update.KeyExpiredError):
+        update._require_unexpired(1, GetResult(b"doc", b"", cluster_id=""))
 
 
 def test_a_retry_does_not_recreate_an_expired_lease(kvctl, simulated, monkeypatch):
