@@ -168,14 +168,7 @@ class ReplyHandler(Dispatcher):
         if is_retryable(failed):
             # A scan may have to return to a node that added to its relay.
             avoids_node, route = not failed.relay, failed.silent
-            if pending.refusal is not None and (
-                self.router.is_remote(pending.node or "")
-                or (
-                    failed.cause == FailureCause.DEADLINE_EXCEEDED
-                    and failed.kind == pending.refusal.kind
-                )
-            ):
-                # A remote node's rejection says less, as does that of a retry that ran out of time.
+            if pending.refusal is not None and self._says_less(pending, failed, pending.refusal):
                 failed = pending.refusal
             if _may_try_another_node(pending) and self.router.has_untried_node(pending):
                 pending.refusal = failed
@@ -188,6 +181,18 @@ class ReplyHandler(Dispatcher):
             self._on_unfinished(pending, failed, now)
             return
         self._give_up(pending, rejection_error(pending, failed), now)
+
+    def _says_less(self, pending: Pending, failed: Failed, earlier: Failed) -> bool:
+        """Return whether a rejection explains less than the request's earlier one.
+
+        It does if it is from a remote node, from a retry that ran out of time, or from a node that
+        is further down a write's route and thus reaches no more primaries.
+        """
+        if self.router.is_remote(pending.node or ""):
+            return True
+        if failed.cause == earlier.cause == FailureCause.NO_QUORUM:
+            return pending.writes and bool(pending.attempts.route)
+        return failed.cause == FailureCause.DEADLINE_EXCEEDED and failed.kind == earlier.kind
 
     def _on_unfinished(self, pending: Pending, failed: Failed, now: float) -> None:
         """Retry a write that is stored on too few replicas, on one of those that stayed silent."""

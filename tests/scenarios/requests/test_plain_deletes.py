@@ -94,6 +94,14 @@ def test_delete_goes_to_the_side_that_has_the_key_after_a_second_split():
     assert not cluster.client.get(cluster.absent, r=3).found
 
 
+def test_refusal_is_explained_by_the_best_node_instead_of_the_last():
+    cluster = DeleteCluster()
+    cluster.stop_other_primaries()
+    cluster.split_off(cluster.fallbacks[1])
+    with pytest.raises(UnavailableError, match="cannot find the key"):
+        cluster.client.delete(cluster.absent)
+
+
 def test_delete_that_loses_its_second_primary_in_flight_has_an_unknown_outcome():
     cluster = DeleteCluster()
     first, second, third = cluster.primaries
