@@ -43,7 +43,8 @@ def test_unusual_settings_get_a_row_of_their_own(kvctl: Command, home: Path) -> 
         lines = kvctl("kill", "n1", "--dry-run", "-o", "jsonl").lines
         assert kvctl("kill", "n9", "--dry-run").code == 2
         everyone = kvctl("kill", "--all", "--dry-run", "-o", "json").document["quorums"]
-    assert [row["name"] for row in lines[:3]] == ["current", "majority", "majority"]
+    names = [row["name"] for row in lines]
+    assert names[::2] == ["current", "majority", "one", "fast-read", "fast-write"]
     assert (len(lines), lines[0]["r"], lines[0]["w"]) == (9, 3, 2)
     assert {(row["get"], row["put"]) for row in everyone} == {(0, 0)}
 
