@@ -41,6 +41,7 @@ class Selection:
         self._clusters: set[tuple[Path, str]] = set()
         """The home and name of each cluster that the test has obtained."""
         self._enforced = ExitStack()
+        self._is_guarded = False
 
     def note_everyday(self) -> None:
         """Record the current selection as one that no test with a cluster may use."""
@@ -54,6 +55,7 @@ class Selection:
         self._everyday_guard = self._everyday_guard or guard.everyday_guard(self._everyday)
         self._enforced.close()
         self._enforced.enter_context(guard.enforce(self._everyday_guard, self._clusters))
+        self._is_guarded = True
 
     def select(self, cluster: "Cluster") -> None:
         """Point the variables at `cluster`, unless the test has already obtained another."""
@@ -77,6 +79,7 @@ class Selection:
         self._adopt_changes()
         _assign(self._outside)
         self._enforced.close()
+        self._is_guarded = False
         self._selected, self._outside, self._clusters = {}, {}, set()
 
     @contextmanager
@@ -91,7 +94,11 @@ class Selection:
 
     @contextmanager
     def setting_up(self, request: pytest.FixtureRequest) -> Iterator[None]:
-        """Apply the values that a wider-scoped fixture sets only to the tests without a cluster."""
+        """Apply the values that a wider-scoped fixture sets only to the tests without a cluster.
+
+        If the fixture is set up without a guard, it is also torn down without one, although pytest
+        does that at the end of whichever test is the last in its scope.
+        """
         if request.scope == "function":
             yield
             return
@@ -101,9 +108,13 @@ class Selection:
         def restore() -> None:
             _assign(replaced)  # The fixture's own teardown has restored the selected values.
             self._adopt_changes()
+            if self._is_guarded:
+                self.guard()
 
         request.addfinalizer(restore)
         yield
+        if not self._is_guarded:
+            request.addfinalizer(self._enforced.close)  # It runs before the fixture's teardown.
         replaced.update({name: before.get(name) for name in self._adopt_changes()})
 
     def _adopt_changes(self) -> list[str]:

@@ -502,3 +502,43 @@ def test_no_default_leads_a_test_to_the_everyday_home(tmp_path: Path) -> None:
         finally:
             everyday.down(purge=True)
     assert code == 0, output
+
+
+OUTLIVES_ITS_TEST = """
+import kvctl, pytest
+
+AT_IMPORT = kvctl.connect("shop")
+
+@pytest.fixture(scope="module")
+def scratch():
+    with kvctl.Cluster(name="shop").client() as client:
+        client.put("scratch", "test")
+        yield
+        client.delete("scratch")
+
+@pytest.fixture(scope="session")
+def torn_down_last():
+    yield
+    with pytest.raises(kvctl.InvalidRequestError, match="cluster fixture"):
+        AT_IMPORT.put("real", "test")
+
+def test_no_cluster(scratch):
+    pass
+
+def test_last(torn_down_last, kvctl_client):
+    pass
+"""
+
+
+@pytest.mark.slow
+def test_the_guard_spares_only_the_teardown_of_an_unguarded_tests_fixture(
+    project: Project, tmp_path: Path
+) -> None:
+    project.write("tests/test_app.py", OUTLIVES_ITS_TEST)
+    with kvctl.Cluster(name="shop", home=tmp_path / "home", nodes=1) as everyday:
+        try:
+            code, output = project.pytest("--kvctl-nodes", "1")
+            assert code == 0, output
+            assert list(everyday.client().scan()) == []
+        finally:
+            everyday.down(purge=True)
