@@ -15,7 +15,7 @@ from textual.binding import Binding, BindingType
 from textual.containers import Horizontal, Vertical, VerticalScroll
 from textual.widgets import Input
 
-from kvctl.client import GetResult, PutResult, Version
+from kvctl.client import GetResult, PutResult
 from kvctl.dashboard.actions.action import abbreviate
 from kvctl.dashboard.actions.controller import RECOVERED
 from kvctl.dashboard.defects import as_store_error
@@ -25,7 +25,7 @@ from kvctl.dashboard.export import send_to_clipboard
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.key_browser import typed_edits
 from kvctl.dashboard.key_browser.details import describe_key, describe_new_expiry, format_time_left
-from kvctl.dashboard.key_browser.editor import KeyEditor
+from kvctl.dashboard.key_browser.editor import KeyEditor, editable_text, first_value
 from kvctl.dashboard.key_browser.edits import UNCHANGED, Edit, Edits, Write
 from kvctl.dashboard.key_browser.requests import (
     KeyDetails,
@@ -33,8 +33,14 @@ from kvctl.dashboard.key_browser.requests import (
     KeyListing,
     KeyPage,
     KeyStore,
-    content_of,
     parse_ttl_field,
+)
+from kvctl.dashboard.key_browser.rows import (
+    COLUMNS,
+    TYPED_COLUMNS,
+    describe_unsaved,
+    key_row,
+    summarize_version,
 )
 from kvctl.dashboard.model.outage_level import OUTAGE_ERRORS, Outage, outage_level
 from kvctl.dashboard.model.partition_detection import explain_timeout
@@ -42,23 +48,15 @@ from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.status_messages import READ_ONLY, writable_hint
 from kvctl.dashboard.widgets.advice_text import AdviceText
-from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
+from kvctl.dashboard.widgets.fixed_table import FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.text.command_hints import NO_WILDCARDS, Remedy, command_arguments
+from kvctl.text.command_hints import NO_WILDCARDS, command_arguments
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import Hint, InvalidRequestError, StoreError
+from kvctl_node.errors import Hint, StoreError
 
-COLUMNS = (
-    Column("KEY", 20, max_width=48),
-    Column("BYTES", 9, right=True),
-    Column("TTL", 9, right=True),
-    Column("VALUE", 10, max_width=FILL_WIDTH),
-)
-TYPED_COLUMNS = (*COLUMNS[:-1], Column("TYPE", 8, max_width=16), COLUMNS[-1])
-"""The columns of a page that has a counter, a set or a linearizable key."""
 _PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "
 _TOO_MANY_KEYS = "too many keys, so any page may omit some"
 
@@ -200,11 +198,11 @@ class KeyBrowser(Dialog[BrowserPosition]):
         self._title_line.show(self._title())
         unsaved = self._edits.resumable_keys
         self._unsaved_line.display = bool(unsaved)
-        self._unsaved_line.show(_describe_unsaved(unsaved))
+        self._unsaved_line.show(describe_unsaved(unsaved))
         now_ms = self._cluster_now_ms
         entries = self._page.entries if self._page else ()
         has_types = any(entry.kind for entry in entries)
-        rows = [_row(entry, now_ms, has_types=has_types) for entry in entries]
+        rows = [key_row(entry, now_ms, has_types=has_types) for entry in entries]
         self._table.show(
             TYPED_COLUMNS if has_types else COLUMNS, rows, "no keys found" if self._page else ""
         )
@@ -352,7 +350,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
     async def _edit(self, key: str) -> None:
         seen, unsaved = await self._current_versions(key), self._edits.unsaved.get(key)
         base = seen if seen.type in typed_edits.HELP else None
-        initial = unsaved or Edit(Draft(key, _editable_text(seen), "", _first_value(seen)), base)
+        initial = unsaved or Edit(Draft(key, editable_text(seen), "", first_value(seen)), base)
         if initial.base is None or initial.base.type != seen.type:
             initial = initial._replace(base=base)
         edit = await self._run_editor(initial, seen, is_resumed=unsaved is not None)
@@ -375,7 +373,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         if len(seen.siblings) > 1:
             return f"The new value replaces all {len(seen.siblings)} siblings:"
         is_shown = self._details is not None and self._details.result is seen
-        is_known = _first_value(seen) in (edit.draft.original, edit.draft.text.encode())
+        is_known = first_value(seen) in (edit.draft.original, edit.draft.text.encode())
         if is_shown or is_known or edit.base is not None or not seen.found:
             return ""
         return "The key has changed since this edit began. The new value replaces:"
@@ -408,7 +406,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
             await self._write(write, partial(self._store.write, seen, None))
 
     async def _confirm(self, command: tuple[str, ...], question: str, seen: GetResult) -> bool:
-        lines = [question, *(f"  {_summary(version)}" for version in seen.siblings)]
+        lines = [question, *(f"  {summarize_version(version)}" for version in seen.siblings)]
         return await self._show(ConfirmDialog(command, lines, shell=self._shell))
 
     async def _write(self, write: Write, send: Callable[[], PutResult | None]) -> None:
@@ -445,7 +443,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
                 result = await self._call(self._store.read, row.key)
                 entry = KeyEntry.from_result(result, preview_bytes=None)
                 has_types = len(row.cells) == len(TYPED_COLUMNS)
-                whole = _row(entry, self._cluster_now_ms, has_types=has_types)
+                whole = key_row(entry, self._cluster_now_ms, has_types=has_types)
             lines.append(whole.to_line())
         self._report(send_to_clipboard(self.app, lines))
 
@@ -534,47 +532,3 @@ class KeyBrowser(Dialog[BrowserPosition]):
             self._start(self._rescan)
         elif event.value:
             self._start_dialog(partial(self._edit, event.value))
-
-
-def _describe_unsaved(keys: Sequence[str]) -> Text:
-    others = f" and {len(keys) - 1} more" if len(keys) > 1 else ""
-    first = abbreviate(next(iter(keys), ""))
-    return Text.assemble((f"unsaved edit of {first}{others}", WARN), ("  press u to continue", DIM))
-
-
-def _row(entry: KeyEntry, now_ms: int, *, has_types: bool) -> Row:
-    if entry.versions == 1:
-        value = Cell(entry.preview, full_text=entry.preview)
-    else:
-        value = Cell(f"{entry.versions} siblings", WARN) if entry.versions else Cell("deleted", DIM)
-    ttl = "-" if entry.expires_ms is None else format_time_left(entry.expires_ms, now_ms)
-    cells = [Cell(entry.key), Cell(f"{entry.size:,}", DIM), Cell(ttl, DIM)]
-    if has_types:
-        cells.append(Cell(entry.kind or "value", "" if entry.kind else DIM))
-    return Row(entry.key, (*cells, value))
-
-
-def _summary(version: Version) -> str:
-    if (value := content_of(version)) is None:
-        return "(tombstone)"
-    text = abbreviate(value.decode("utf-8", "backslashreplace")) or "(empty value)"
-    return text if version.type == "value" else f"{text} ({version.type})"
-
-
-def _first_value(result: GetResult) -> bytes:
-    values = (version.value for version in result.siblings if version.type == "value")
-    return next((value for value in values if value is not None), b"")
-
-
-def _editable_text(result: GetResult) -> str:
-    """Return the first value as text. Raise `InvalidRequestError` if it is binary."""
-    if result.type in typed_edits.HELP:
-        value = typed_edits.editable_content(result)
-    else:
-        value = _first_value(result)
-    try:
-        return value.decode("utf-8")
-    except UnicodeDecodeError as error:
-        raise InvalidRequestError(
-            "cannot edit a binary value", hint=Remedy("run {} in a shell", ("put", "KEY", "-"))
-        ) from error

@@ -8,6 +8,7 @@ from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Horizontal
 
+from kvctl.client import GetResult
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.key_browser import typed_edits
@@ -16,6 +17,7 @@ from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.text.command_hints import Remedy
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -81,3 +83,23 @@ class KeyEditor(EditDialog):
             self.set_focus(self._area if self._data_type == "counter" else self._ttl)
         else:
             super().action_write()
+
+
+def first_value(result: GetResult) -> bytes:
+    """Return the first sibling that is a plain value, or nothing if there is none."""
+    values = (version.value for version in result.siblings if version.type == "value")
+    return next((value for value in values if value is not None), b"")
+
+
+def editable_text(result: GetResult) -> str:
+    """Return the first value as text. Raise `InvalidRequestError` if it is binary."""
+    if result.type in typed_edits.HELP:
+        value = typed_edits.editable_content(result)
+    else:
+        value = first_value(result)
+    try:
+        return value.decode("utf-8")
+    except UnicodeDecodeError as error:
+        raise InvalidRequestError(
+            "cannot edit a binary value", hint=Remedy("run {} in a shell", ("put", "KEY", "-"))
+        ) from error
