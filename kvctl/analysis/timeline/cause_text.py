@@ -1,7 +1,7 @@
 """The names of causes, and of the phases that they make. The caller must escape them."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Collection
 
 from kvctl.analysis.timeline.action_rows import (
     describe_action,
@@ -55,21 +55,29 @@ def name_cause(cause: Cause) -> str:
     return describe_action(cause.action)
 
 
-def describe_state(cause: Cause, names: Sequence[str]) -> str:
+def describe_state(cause: Cause, names: Collection[str]) -> str:
     """Name the state that a cause brings about. `names` are those of its nodes that it affects."""
     first = cause.action.events[0]
-    if cause.nodes and cause.is_lasting:
-        state = _STATES.get(type(first), "down")
+    if state := _node_state(cause):
         return f"{format_names(names)} {'is' if len(names) == 1 else 'are'} {state}"
     return change_label(first) if isinstance(first, ChangeRequested) else name_cause(cause)
 
 
+def _node_state(cause: Cause) -> str:
+    """Return the state in which a cause leaves its nodes, or "" if it leaves them running."""
+    is_halting = cause.nodes and cause.is_lasting
+    return _STATES.get(type(cause.action.events[0]), "down") if is_halting else ""
+
+
 def name_phase(incident: Incident, phase: Phase) -> str:
-    """Name a phase by what was in effect, as in `f1, n2 is down`. A fault goes by its ID."""
+    """Name a phase by what was in effect, as in `f1, n2,n3 are down`. A fault goes by its ID."""
     at_ms = phase.span.began_ms
+    groups: dict[str | Cause, tuple[Cause, set[str]]] = {}
+    for cause, nodes in phase.causes.items():  # Nodes in the same state share a clause.
+        groups.setdefault(_node_state(cause) or cause, (cause, set()))[1].update(nodes)
     names = [
         cause.action.fault.id if cause.action.fault else describe_state(cause, nodes)
-        for cause, nodes in phase.causes.items()
+        for cause, nodes in groups.values()
     ]
     return ", ".join(names) or ("recovery" if at_ms > incident.span.began_ms else "no known cause")
 

@@ -129,8 +129,8 @@ class CostMeter:
             p99=self._latency(P99, span, timed),
             waited_ms=max((item.oldest_waiting_ms for item in timed if item.is_stalled), default=0),
             unmeasured_ms=span.duration_ms - covered_ms(item.span.within(span) for item in samples),
-            no_read_ms=self._unserved_ms(samples, _READS),
-            no_write_ms=self._unserved_ms(samples, _WRITES),
+            no_read_ms=self._unserved_ms(span, samples, _READS),
+            no_write_ms=self._unserved_ms(span, samples, _WRITES),
             stale=total.stale,
         )
 
@@ -141,13 +141,14 @@ class CostMeter:
         is_blip = high_ms < BLIP_LENGTH_MS and (peak_ms or 0) < BLIP_PEAK_MS
         return Latency(usual_ms, peak_ms, 0 if is_blip else min(high_ms, span.duration_ms))
 
-    def _unserved_ms(self, samples: Sequence[LoadSample], kind: _Kind) -> int | None:
+    def _unserved_ms(self, span: Span, samples: Sequence[LoadSample], kind: _Kind) -> int | None:
         """Return for how long a client tried this kind of request, and no client succeeded."""
         if any(kind(sample) is None for sample in samples):
             return None
         served = [sample.span for sample in samples if _has_success(kind(sample))]
         unserved = [sample.span for sample in samples if id(sample) in self._unserved[kind]]
-        return covered_ms([*served, *unserved]) - covered_ms(served)
+        # A sample covers a whole second, so the first and the last can extend beyond the span.
+        return min(covered_ms([*served, *unserved]) - covered_ms(served), span.duration_ms)
 
 
 def _runs_of(reports: Samples) -> list[ClientRun]:
@@ -195,6 +196,7 @@ def describe_cost(cost: Cost | None, *, is_brief: bool = False) -> str:
     """Return a sentence such as `20 of 700 requests from bench failed; p99 was at most 9ms`.
 
     The brief form omits what a chart shows: the clients' names, and a latency that has not risen.
+    It puts the harm first, because its end may be cut off.
     """
     if cost is None:
         return "unknown: no client was measured"
@@ -203,7 +205,9 @@ def describe_cost(cost: Cost | None, *, is_brief: bool = False) -> str:
     if cost.requests:
         failed = f"{cost.failed:,}" if cost.failed else "none"
         clauses = [f"{failed} of {pluralize(cost.requests, 'request')}{source} failed"]
-    clauses += _describe_latency(cost, is_brief=is_brief)
+    latency = list(_describe_latency(cost, is_brief=is_brief))
+    has_no_failures = cost.requests and not cost.failed
+    clauses = latency + clauses if is_brief and has_no_failures else clauses + latency
     if cost.unmeasured_ms >= UNMEASURED_MS_MIN:
         clauses.append(f"no client was measured for {Span(0, cost.unmeasured_ms).length}")
     return "; ".join(clauses)

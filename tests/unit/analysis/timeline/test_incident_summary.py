@@ -245,7 +245,7 @@ def test_a_short_pane_leads_with_the_worst_phase_and_counts_the_others() -> None
     assert then == "  then       after 9.0s: killed n3, started after 9s"
     assert detected == "  detected   after 1ms: n1,n3 suspect n2; 1 more"
     phase, _, totals = " ".join(" ".join(rest).split()).partition(" cost ")
-    assert "(n2 is down, n3 is down): 7 of 907 requests failed" in phase
+    assert "(n2,n3 are down): 7 of 907 requests failed" in phase
     assert phase.endswith("; 2 more") and totals.endswith("recovery 20 hints delivered")
 
 

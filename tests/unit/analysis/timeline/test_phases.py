@@ -40,7 +40,7 @@ def test_overlapping_causes_have_a_cost_for_each_phase() -> None:
         "detected after 1ms: n1,n3 suspect n2",
         "phase TIME for 9s (n2 is down): none of 900 requests failed; n2 was marked down for 5s",
         "then after 9.0s: killed n3, started after 9s",
-        "phase TIME for 9s (n2 is down, n3 is down): no request succeeded for 9s; "
+        "phase TIME for 9s (n2,n3 are down): no request succeeded for 9s; "
         "900 of 900 requests failed; n2 was marked down for 9s",
         "phase TIME for 4s (recovery): none of 400 requests failed; n2 was marked down for 1s",
         "cost 900 of 2,200 requests from bench failed; p99 was at most 2ms",
@@ -144,7 +144,7 @@ def test_the_failures_during_a_startup_belong_to_the_node_that_was_down() -> Non
     history.add("n1", 30, "peer_reachable", peer="n2")
     assert failures_by_phase(history, failing(11, 12, 13, 14, 15, 16)) == [
         ("n3 is down", 0),
-        ("n3 is down, n2 is down", 5),
+        ("n2,n3 are down", 5),
         ("n3 is down", 1),
     ]
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import LOAD_MAX
 from kvctl.dashboard.widgets.load_headline import load_headlines
+from kvctl.processes.client_load import Outcomes
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.request_counts import RequestCounts
 from tests.unit.analysis.cluster_view.scripted_cluster import node_response
@@ -62,7 +63,7 @@ def test_a_rise_in_latency_fits_a_narrow_screen() -> None:
     load = benchmarked().operator("paused", "n2").clients(a={"ok": 1000, "p99_ms": 413})
     load.run(4, n1=SERVING).operator("resumed", "n2").clients(a=HEALTHY).run(11, n1=SERVING)
     assert headlines(load) == [
-        "TIME for 4s (paused n2): none of 4,000 requests failed; p99 rose from 3ms to 413ms"
+        "TIME for 4s (paused n2): p99 rose from 3ms to 413ms; none of 4,000 requests failed"
     ]
 
 
@@ -74,6 +75,26 @@ def test_a_narrow_line_loses_whole_clauses_from_its_end() -> None:
     for width in (len(whole) - 1, 20):
         [line] = load_headlines(context, width=width)
         assert line.plain.endswith(" for 28s (killed n1,n2,n3): no node was running for 28s …")
+
+
+def test_nodes_that_were_killed_one_by_one_are_named_together() -> None:
+    load = benchmarked()
+    for name in ("n3", "n1"):
+        load.operator("killed", name).run(2, n2=SERVING)
+    load.operator("paused", "n2").clients(a={"rejected": 100}).run(5)
+    assert headlines(load)[0].startswith("FAILING  since TIME (n1,n3 are down, n2 is paused): ")
+
+
+def test_no_outage_is_longer_than_its_period() -> None:
+    load = benchmarked().operator("killed", "n3").run(2, n1=SERVING)
+    load.now_ms += 600  # The second in which this happens has only failures.
+    load.operator("killed", "n2").now_ms -= 600
+    failures = {"rejected": 20, "reads": Outcomes(0, 10), "writes": Outcomes(0, 10)}
+    load.clients(a=failures).run(12, n1=IDLE).operator("started", "n2", "n3")
+    load.clients(a=HEALTHY).run(11, n1=SERVING)
+    assert headlines(load)[0].startswith(
+        "TIME for 11s (n2,n3 are down): no request succeeded for 11s;"
+    )
 
 
 def test_the_most_severe_alarm_of_any_client_is_shown() -> None:
