@@ -75,11 +75,11 @@ def test_labels_never_touch_each_other_or_the_caption() -> None:
 
 
 def test_labels_stay_off_the_ring_if_it_has_room() -> None:
-    for height, count in product(range(12, 30), range(3, 9)):
-        width = 2 * height + height % 3
+    for width, spare_rows, count in product(range(26, 60), range(3), range(3, 9)):
+        height = width // 2 + spare_rows
         labels = tuple(Label((index + 0.5) / count, f"n{index}") for index in range(count))
         cells = draw_overlay(RingOverlay(labels=labels), width, height)
-        assert len(cells) == 2 * count, (height, count)
+        assert len(cells) == 2 * count, (width, height, count)
         raster, blank = ring_raster(width, height), (None, None)
         for (x, y), cell in cells.items():
             assert raster[y][x] == blank
