@@ -3,13 +3,13 @@
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client
+from kvctl.client.cluster_time import ClusterTime
 from kvctl.cluster.env_vars import cluster_environment
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.key_browser import requests
@@ -208,7 +208,7 @@ def test_an_edit_keeps_the_expiry(
         assert stored() == [(b"xv", expires_ms)]
 
         await press_until(dashboard, "e", "Edit the value of session")
-        monkeypatch.setattr(requests, "time", SimpleNamespace(time=lambda: expires_ms / 1000))
+        monkeypatch.setattr(ClusterTime, "now_ms", lambda _: expires_ms)
         await press_until(dashboard, "y ctrl+s", "the value has expired")
         assert stored() == [(b"xv", expires_ms)]
         await press_until(dashboard, "r e", "yxv")
