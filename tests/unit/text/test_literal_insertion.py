@@ -10,6 +10,7 @@ from kvctl.text.typed_commands import split_typed_command
 PLACES = [
     ("", "", ""),
     ("a", "a", ""),
+    ("X", "X", ""),
     ("{", "{", ""),
     ("a$", "a$", ""),
     ("$$", "$$", ""),
