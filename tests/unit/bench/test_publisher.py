@@ -136,7 +136,7 @@ def test_a_row_has_the_latencies_and_every_failure_since_the_previous_one(run: R
         run.tick(11, elapsed_s=11, histogram=two_seconds, waiting_ages=two_seconds, **failures)
     [row] = run.rows
     assert (row.unknown, row.wrong, run.publisher.problem) == (2, 3, "")
-    assert row.p99_ms == row.oldest_waiting_ms == pytest.approx(2000, 0.01)
+    assert row.p50_ms == row.p99_ms == row.oldest_waiting_ms == pytest.approx(2000, 0.01)
 
 
 def test_the_end_of_a_measurement_is_published_once_even_after_a_suspension(run: Run) -> None:

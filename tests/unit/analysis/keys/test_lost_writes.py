@@ -131,5 +131,5 @@ def test_the_logged_writes_of_a_key_begin_after_its_reaped_tombstone() -> None:
     logged = LoggedWrites(SimpleNamespace(by_name={"n1": log}, close=lambda: None))
     assert logged.of_each_key() == [logged.of("k"), logged.of('"é')] == [[events[2]], [events[3]]]
     assert logged.of("absent") == [] and not logged.is_sample
-    events.append(event(50, "n1", "writes_skipped", count=1))
+    events += [event(50, "n1", kind, count=1) for kind in ("tombstone_reaped", "writes_skipped")]
     assert LoggedWrites(SimpleNamespace(by_name={"n1": log}, close=lambda: None)).is_sample

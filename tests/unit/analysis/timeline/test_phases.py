@@ -195,3 +195,12 @@ def test_a_phase_names_the_wipe_that_began_it_until_the_rebuild_has_finished() -
         ("f1, wiped n2, n3 is down", 2),
         ("f1, n3 is down", 0),
     ]
+
+
+def test_a_wipe_stays_in_effect_while_any_of_its_nodes_rebuilds() -> None:
+    history = History()
+    history.act(OperatorAction.WIPE, 10, "n1", "n2")
+    for name in ("n1", "n2"):
+        history.add(name, 11, "rebuild_started", partitions=9)
+    history.add("n1", 20, "rebuild_finished")
+    assert failures_by_phase(history, failing(30)) == [("wiped n1,n2", 1)]

@@ -179,6 +179,13 @@ def test_noise_is_not_slowness(p99_ms: int, seconds: int, is_slow: bool) -> None
     assert headlines(load.run(seconds, n1=SERVING)) == [expected]
 
 
+def test_a_higher_median_is_slowness_although_the_tail_hardly_moved() -> None:
+    usual, slow = {"p50_ms": 30, "p99_ms": 150}, {"p50_ms": 340, "p99_ms": 400}
+    load = ScriptedLoad().clients(a={"ok": 100, **usual}).run(20, n1=SERVING)
+    load.clients(a={"ok": 100, **slow}).run(3, n1=SERVING)
+    assert headlines(load) == ["SLOW  p50 of bench is 340ms"]
+
+
 def test_a_slow_preload_is_no_incident() -> None:
     load = ScriptedLoad().clients(a=SETUP).run(5, n1=served(900, 800))
     (line,) = headlines(load)
