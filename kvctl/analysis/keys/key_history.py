@@ -74,6 +74,7 @@ class Write(WriteClock, frozen=True, kw_only=True):
     """The number of unexpired versions that the coordinator held after the write."""
     request: str = ""
     """The ID that the attempts of one request share, or "" if the log has none."""
+    expires_ms: int | None = None
     logged_dot: Dot | None = None
     """The dot that the coordinator reported to the client, if `renumbered` has changed it."""
 
@@ -192,6 +193,7 @@ def parse_write(event: KeyWritten) -> Write:
         is_sure=event.sure,
         versions=event.siblings,
         request=event.request,
+        expires_ms=event.expires_ms,
     )
 
 

@@ -6,6 +6,8 @@ A write is reported as lost only if all of the following hold:
 * Every node that acknowledged it has lost data since, or has left the cluster.
 * Every node was read, and none has the write in its clock, as it would if it held the write or any
   version that superseded it.
+* It cannot have survived under another dot, through a restore or another attempt of its request.
+* It mattered when it was lost. A delete or an expired value does only if a value is now visible.
 * The logs rule out that the nodes forgot it on purpose, by reaping a tombstone or pruning a clock.
 
 A write that was left out of the logs cannot be reported, and neither can one to a linearizable key,
@@ -23,6 +25,8 @@ from kvctl.analysis.keys.write_clock import Numbering
 from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.operator_events import OPERATOR, OperatorRemoved, OperatorWiped
 from kvctl.text.node_names import join_with_and, sort_names
+from kvctl_node.causality.causal_context import CausalContext, highest_by_actor
+from kvctl_node.causality.crdt import RESTORED
 from kvctl_node.protocol.events import (
     ClockTruncated,
     CopyLost,
@@ -131,12 +135,22 @@ def _replaces(later: Write, write: Write) -> bool:
     return later.is_sure and later.how != "update" and later.has_seen(write.dot)
 
 
-def is_lost(write: Write, copies: KeyCopies) -> bool:
-    """Return whether the copies prove that a write is gone, and that a read would show it."""
+def is_lost(endangered: EndangeredWrite, copies: KeyCopies) -> bool:
+    """Return whether the copies prove that a write is gone, and that its loss made a difference."""
+    write, context = endangered.write, copies.merged.context
     dot = Numbering(write.actors).unfold(write.logged_dot or write.dot)
-    if dot is None or copies.unread or copies.merged.context.covers(*dot):
+    if dot is None or copies.unread or context.covers(*dot) or _may_have_other_dot(write, context):
         return False
-    return write.op != "del" or bool(copies.versions)
+    had_expired = write.expires_ms is not None and write.expires_ms <= endangered.lost_ms
+    return bool(copies.versions) or not (write.op == "del" or had_expired)
+
+
+def _may_have_other_dot(write: Write, context: CausalContext) -> bool:
+    """Return whether `context` has a dot that is unknown to a write, and can hold its value."""
+    return any(
+        highest > write.actors.get(actor, 0) and (write.request or RESTORED in actor)
+        for actor, highest in highest_by_actor(context).items()
+    )
 
 
 def find_lost_writes(
@@ -150,7 +164,7 @@ def find_lost_writes(
     is_complete = len(by_key) <= KEYS_CHECKED_MAX
     for key in list(by_key)[:KEYS_CHECKED_MAX]:
         copies = inspect(key)
-        lost += [item for item in by_key[key] if is_lost(item.write, copies)]
+        lost += [item for item in by_key[key] if is_lost(item, copies)]
         is_complete &= not copies.unread
         if any(copy.result == "no answer" for copy in copies.unread):
             break  # That node could hold any of the other keys too.

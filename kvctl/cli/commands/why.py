@@ -125,7 +125,7 @@ def _read_state(
     visible = encode_object(without_expired(copies.merged, copies.now_ms))
     merged = GetResult(key, visible, cluster_id=cluster_id)
     clocks = find_version_clocks(merged, list(map(parse_write, logged)), cluster_id)
-    lost = [item.write for item in losses.endangered(logged) if is_lost(item.write, copies)]
+    lost = [item.write for item in losses.endangered(logged) if is_lost(item, copies)]
     return _State(copies, merged, clocks, lost)
 
 

@@ -129,6 +129,7 @@ def record_write_event(
             away=plan.unreachable if plan.degraded else (),
             sure=is_confirmed,
             request=f"{request.client:x}-{request.sequence}" if may_have_other_dot else "",
+            expires_ms=None if request.kind == PutKind.RESTORE else request.expires_ms,
         )
     )
 

@@ -130,6 +130,7 @@ class KeyWritten(KeyEvent, frozen=True, kw_only=True, tag="key_written"):
     sure: bool = True
     request: str = ""
     """The request's ID, if the write is unconfirmed or a retry, and so may have several dots."""
+    expires_ms: int | None = None
 
 
 class WritesSkipped(NodeEvent, frozen=True, tag="writes_skipped"):

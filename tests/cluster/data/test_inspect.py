@@ -257,6 +257,8 @@ def test_a_write_that_only_a_wiped_node_had_is_reported_as_lost(
     cluster.wait("converged")
     with cluster.isolate("n1"):
         run("put", "gone", "v", "--via", "n1", "-w", "1", "--blind")
+        run("put", "expired", "v", "--via", "n1", "-w", "1", "--blind", "--ttl", "1s")
+        wait_until(lambda: run("get", "expired", "--via", "n1", "-r", "1").code == 1)
         run("wipe", "n1", "--force")
         with cluster.pause("n3"):
             assert "lost" not in run("why", "gone").text and not lost_in_timeline()

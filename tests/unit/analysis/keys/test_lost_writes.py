@@ -16,6 +16,8 @@ from kvctl.analysis.keys.lost_writes import (
 )
 from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl.engine.operator_events import OPERATOR
+from kvctl_node.causality.causal_context import CausalContext
+from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_object
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.inspect_messages import CopyAnswer
@@ -94,6 +96,35 @@ def test_a_write_that_may_have_been_forgotten_is_not_lost(other: NodeEvent, expe
 )
 def test_only_an_acknowledged_replacement_makes_a_loss_moot(second: dict, expected: list) -> None:
     assert lost_counters([write(), write(20, 2, **second)], wipe("n1")) == expected
+
+
+def held_by_n3(actor: str) -> Reading:
+    stored = StoredObject(CausalContext(((actor, 1, 0),)), (Sibling(actor, 1, b"v"),))
+    return Reading("up", CopyAnswer(content=encode_object(stored)))
+
+
+@pytest.mark.parametrize(
+    ("fields", "n3", "is_lost"),
+    [
+        ({}, held_by_n3("n3#1"), True),
+        ({}, held_by_n3("n1#~7.1"), False),
+        ({"dot": ["n1", 2], "actors": {"n1#~7.1": 1, "n1#1": 1}}, held_by_n3("n1#~7.1"), True),
+        ({"request": "a-1"}, held_by_n3("n3#1"), False),
+        ({"request": "a-1"}, EMPTY, True),
+        ({"expires_ms": 50}, EMPTY, False),
+        ({"expires_ms": 51}, EMPTY, True),
+        ({"expires_ms": 50}, held_by_n3("n3#1"), True),
+    ],
+    ids=[
+        *("unrelated write", "restored since", "restored before", "other attempt", "only attempt"),
+        *("had expired", "expires later", "had expired but hid a value"),
+    ],
+)
+def test_a_write_that_may_be_back_or_had_expired_is_not_lost(
+    fields: dict, n3: Reading, is_lost: bool
+) -> None:
+    endangered = DataLosses([wipe("n1", at_ms=50)]).endangered([write(**fields)])
+    assert bool(find_lost_writes(endangered, lambda key: nowhere(key, n3)).writes) == is_lost
 
 
 def test_a_write_without_actors_cannot_be_judged() -> None:
