@@ -10,10 +10,10 @@ Scripts rely on the exit codes. Only `exit_code_of` maps errors to them.
 from collections.abc import Iterable
 from enum import IntEnum
 
+from kvctl_node.advice import Hint
 from kvctl_node.errors import (
     ConditionFailedError,
     ConfigError,
-    Hint,
     IndeterminateError,
     InvalidRequestError,
     OpenFilesError,
@@ -94,7 +94,7 @@ class ClusterUnreachableError(KvctlError):
         nodes: Iterable[str] = (),
     ) -> None:
         super().__init__(message, hint, rejected=rejected)
-        self._nodes = tuple(nodes)  # those that did not respond, if only they could have served
+        self.nodes = tuple(nodes)  # those that did not respond, if only they could have served
 
 
 class NodeStartError(KvctlError):

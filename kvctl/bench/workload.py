@@ -44,7 +44,7 @@ from kvctl.client.batch import Batch
 from kvctl.client.batch_protocols import KeyRecord, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
 from kvctl.client.operations import GetOptions
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import (
     IndeterminateError,
     InvalidRequestError,
@@ -113,7 +113,7 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.workload == "incr" and self.r is not None:
             raise InvalidRequestError(
                 "-r cannot be used with --workload incr",
-                hint=Remedy(
+                hint=Advice(
                     "an increment reads with the cluster's R; change it with {}", ("config", "set")
                 ),
             )
@@ -184,7 +184,7 @@ class _LinearizableKeys(Protocol):
 
 def _preload_error(error: StoreError) -> StoreError:
     """Return an error of the same type, and thus with the same exit code, for a failed preload."""
-    hint = error._advice
+    hint = error.advice
     if isinstance(error, UnavailableError | IndeterminateError):
         # The store's hint is about retrying one request, with options that a benchmark lacks.
         hint = "start the benchmark while the store accepts writes, and inject faults afterward"

@@ -122,7 +122,7 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
     except InvalidRequestError as error:
         if error.rejected and not commands.keys() & rest:
             hint = _hint_for_missing_subcommand(commands.values(), error.rejected)
-            error.hint = hint or error._advice
+            error.advice = hint or error.advice
         raise
     if not rest:
         return name, []

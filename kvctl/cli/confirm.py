@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from kvctl.cli.context import Invocation
 from kvctl.paths import DEFAULT_CLUSTER
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -46,7 +46,7 @@ def require_named_cluster(run: Invocation, command: str, *operands: str) -> None
         rerun = run.suggest(command, *operands)
         raise InvalidRequestError(
             f"no cluster specified, and this command would erase all data in {name!r}",
-            hint=Remedy("run {} if you mean that cluster", ("-c", name, *rerun)),
+            hint=Advice("run {} if you mean that cluster", ("-c", name, *rerun)),
         )
 
 

@@ -19,10 +19,11 @@ from kvctl.errors import ExitCode
 from kvctl.paths import choose_cluster, cluster_names
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output
 from kvctl.terminal.progress import delayed_progress
-from kvctl.text.command_hints import NO_WILDCARDS, JoinedHints, Remedy, Words, command_arguments
-from kvctl.text.escaping import shell_join
+from kvctl.text.command_hints import NO_WILDCARDS, command_arguments
+from kvctl_node.advice import Advice, Hint, Words
 from kvctl_node.config.data_centers import Quorum
-from kvctl_node.errors import Hint, InvalidRequestError, StoreError
+from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.shell_quoting import shell_join
 
 if TYPE_CHECKING:
     from kvctl.client import Client, KeyValueClient
@@ -59,7 +60,7 @@ class Invocation:
         if options.output in DIAGRAM_FORMATS and not supports_diagrams:
             raise InvalidRequestError(
                 f"this command does not support -o {options.output}",
-                hint=Remedy(
+                hint=Advice(
                     "run {} to export events in that format", ("events", "-o", options.output)
                 ),
             )
@@ -196,7 +197,7 @@ class Invocation:
         return hint_with_cluster(text, self.options.cluster)
 
     def suggest(self, name: str, *operands: str, options: Sequence[str] = ()) -> Words:
-        """Return the command NAME for a `Remedy`, with each given option that NAME accepts.
+        """Return the command NAME for `Advice`, with each given option that NAME accepts.
 
         `options` are added, and replace given options with the same flag. Passwords are removed.
         `-c` is left to the display.
@@ -236,21 +237,21 @@ class Invocation:
         literal = text.rstrip("*")
         if "*" in literal or (flag and not literal):  # No prefix matches the same keys.
             scan = command_arguments("scan", [text.partition("*")[0]], ["--keys-only"])
-            hint = Remedy("run {} to list the candidates", scan)
+            hint = Advice("run {} to list the candidates", scan)
         elif flag:
-            hint = Remedy("run {} instead", self.suggest(name, options=[flag, literal]))
+            hint = Advice("run {} instead", self.suggest(name, options=[flag, literal]))
         else:
-            hint = Remedy("run {} instead", self.suggest(name, *filter(None, [literal])))
+            hint = Advice("run {} instead", self.suggest(name, *filter(None, [literal])))
         ending = f"end the command with `{shell_join(flag, '--', text)}`"
         escape = f"{ending if flag else 'put `--` before the prefix'} if you mean the character"
-        raise InvalidRequestError(NO_WILDCARDS, hint=JoinedHints(hint, escape, separator=", or "))
+        raise InvalidRequestError(NO_WILDCARDS, hint=Advice.join(hint, escape, separator=", or "))
 
     def note_if_stopped(self) -> None:
         """Print a note if no nodes are running, so that a waiting command does not seem to hang."""
         running = self.engine.running_nodes()
         if running is not None and not running:
             self.out.note(
-                Remedy(
+                Advice(
                     "waiting for cluster {name!r}, which is not running; run {} to start it",
                     ("up",),
                     name=self.engine.name,

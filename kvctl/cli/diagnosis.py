@@ -8,8 +8,9 @@ from contextlib import suppress
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import NO_RESPONSE_HINT, JoinedHints, Remedy, Words
-from kvctl_node.errors import UNREACHABLE_HINT, Hint, StoreError
+from kvctl.text.command_hints import NO_RESPONSE_HINT
+from kvctl_node.advice import Advice, Hint, Words
+from kvctl_node.errors import UNREACHABLE_HINT, StoreError
 
 POLL_TIMEOUT_S = 0.5
 
@@ -28,11 +29,11 @@ def diagnose_unreachable(engine: Engine, error: ClusterUnreachableError) -> Clus
         return error
     if not running:
         return ClusterUnreachableError(
-            f"cluster {engine.name!r} is not running", hint=Remedy("run {} to start it", ("up",))
+            f"cluster {engine.name!r} is not running", hint=Advice("run {} to start it", ("up",))
         )
-    if len(error._nodes) == 1 and (node := error._nodes[0]) in names and node not in running:
+    if len(error.nodes) == 1 and (node := error.nodes[0]) in names and node not in running:
         return ClusterUnreachableError(
-            f"{node} is not running", hint=Remedy("run {} to start it", ("start", node))
+            f"{node} is not running", hint=Advice("run {} to start it", ("start", node))
         )
     return error
 
@@ -41,13 +42,13 @@ def name_the_cause(engine: Engine, error: StoreError) -> None:
     """If an error's hint only refers the user to `kvctl status`, put its findings there instead."""
     if Capability.STATUS in engine.capabilities:
         with suppress(StoreError):  # The request's own error matters more, and leads to this one.
-            error.hint = _replace_referral(engine, error._advice)
+            error.advice = _replace_referral(engine, error.advice)
 
 
 def _replace_referral(engine: Engine, hint: Hint) -> Hint:
-    if isinstance(hint, JoinedHints):
-        first, *others = hint.hints
-        return JoinedHints(_replace_referral(engine, first), *others, separator=hint.separator)
+    if isinstance(hint, Advice) and hint.clauses:
+        first, *others = hint.clauses
+        return Advice.join(_replace_referral(engine, first), *others, separator=hint.wording)
     # A hint from another process, such as a node or a benchmark worker, arrives as text.
     if str(hint) in (UNREACHABLE_HINT, str(NO_RESPONSE_HINT)):
         return _findings(engine) or hint
@@ -69,8 +70,8 @@ def _findings(engine: Engine) -> Hint:
         commands.append(("faults",))
         choices.append("{} to list the active faults")
     if not commands:
-        return JoinedHints(symptoms, Remedy("run {} for details", ("status",)))
-    return JoinedHints(symptoms, Remedy(f"run {', or '.join(choices)}", *commands))
+        return Advice.join(symptoms, Advice("run {} for details", ("status",)))
+    return Advice.join(symptoms, Advice(f"run {', or '.join(choices)}", *commands))
 
 
 def revival_commands(states: Mapping[str, str]) -> list[Words]:

@@ -17,8 +17,10 @@ from kvctl.errors import exit_code_of
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, escape_line
 from kvctl.terminal.streams import print_error, print_error_lines
 from kvctl.text.command_hints import format_hint
-from kvctl.text.escaping import escape_unprintable, escape_unprintable_json, shell_quote
-from kvctl_node.errors import ConditionFailedError, Hint, StoreError
+from kvctl.text.escaping import escape_unprintable, escape_unprintable_json
+from kvctl_node.advice import Hint
+from kvctl_node.errors import ConditionFailedError, StoreError
+from kvctl_node.shell_quoting import shell_quote
 
 _DISK_FULL_HINT = "free some disk space and try again; acknowledged writes are not lost"
 _HINTS = {
@@ -87,7 +89,7 @@ def _preview(value: bytes) -> str:
 def _describe_error(error: Exception, *, debug: bool) -> tuple[str, str, Hint]:
     """Return the error's kind, message and hint. An unexpected exception is reported as a bug."""
     if isinstance(error, StoreError):
-        return error.kind, error.message, error._advice
+        return error.kind, error.message, error.advice
     if isinstance(error, OSError):
         prefix = f"{error.filename}: " if error.filename else ""
         reason = f"system error: {prefix}{error.strerror or error}"

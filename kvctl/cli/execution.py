@@ -10,9 +10,9 @@ from kvctl.cli.parsing import Command, apply_rules
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError, ExitCode
-from kvctl.text.command_hints import Remedy
-from kvctl.text.escaping import shell_join
+from kvctl_node.advice import Advice
 from kvctl_node.errors import ConfigError, IndeterminateError, InvalidRequestError, UnavailableError
+from kvctl_node.shell_quoting import shell_join
 
 
 def run_command(
@@ -36,12 +36,12 @@ def run_command(
             better = arguments.hint_for_wrong_argument(
                 command.path, command.parameters, given, error.rejected
             )
-            error.hint = better or error._advice
+            error.advice = better or error.advice
         cluster = given.get("cluster", [""])[-1]
         is_rejected_file = cluster.endswith((".toml", ".json")) and error.rejected == cluster
         if is_rejected_file and any("--config" in param.flags for param in command.parameters):
             corrected = shell_join("--config", cluster)
-            error.hint = f"-c selects a cluster; use `{corrected}` to read a configuration file"
+            error.advice = f"-c selects a cluster; use `{corrected}` to read a configuration file"
         raise
 
 
@@ -94,7 +94,7 @@ def _require_support(command: Command, invocation: Invocation, given: RawValues)
     except UnsupportedError as error:
         if command.unless == "target" and "://" in engine.name:
             rerun = invocation.suggest(command.path, options=["--target", engine.name])
-            error.hint = Remedy("run {} if you intend to use this cluster", rerun)
+            error.advice = Advice("run {} if you intend to use this cluster", rerun)
         raise
 
 

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command
-from kvctl.text.command_hints import JoinedHints
+from kvctl_node.advice import Advice
 from kvctl_node.errors import StoreError
 
 TARGET_HINT = "to use an external store, put `--target` before its URL"
@@ -24,5 +24,5 @@ def suggesting_target(
             from kvctl.text.store_url import is_store_url  # noqa: PLC0415 - keeps startup fast
 
             if any(map(is_store_url, arguments)):
-                error.hint = JoinedHints(TARGET_HINT, error._advice, separator="; otherwise, ")
+                error.advice = Advice.join(TARGET_HINT, error.advice, separator="; otherwise, ")
         raise

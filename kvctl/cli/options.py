@@ -15,10 +15,11 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import node_groups
 from kvctl.paths import choose_cluster, cluster_directory, cluster_names
 from kvctl.terminal.streams import open_stdin
+from kvctl_node.advice import Hint
 from kvctl_node.config import NODES_MAX, ClusterConfig
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.config.loader import ConfigFile, load_config, load_config_file, read_config
-from kvctl_node.errors import Hint, InvalidRequestError, StoreError
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 STDIN_PATH = Path("-")
 

@@ -3,8 +3,9 @@
 from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.streams import is_stdin_piped, is_stdin_redirected, open_stdin
+from kvctl_node.advice import Hint
 from kvctl_node.config.fixed_settings import VALUE_SIZE_HINT
-from kvctl_node.errors import Hint, InvalidRequestError, TooLargeError
+from kvctl_node.errors import InvalidRequestError, TooLargeError
 
 
 def read_value(run: Invocation, terminal_hint: Hint) -> bytes:

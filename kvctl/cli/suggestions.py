@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from functools import cache
 
 from kvctl.cli.error_handler import redact_url
-from kvctl.text.command_hints import Remedy, command_arguments
-from kvctl_node.errors import Hint
+from kvctl.text.command_hints import command_arguments
+from kvctl_node.advice import Advice, Hint
 
 # This pattern is compiled on first use, because every command imports this module.
 _CODE = r"`([^`]+)`"
@@ -32,7 +32,7 @@ def equivalent_hint(*words: str) -> str:
 
 def hint_for_prefix_flag(command: str, words: Sequence[str]) -> Hint:
     """Return the hint for etcdctl's `--prefix` flag. `words` are the arguments that work."""
-    return Remedy("run {} to match keys by prefix", (command, *map(redact_url, words)))
+    return Advice("run {} to match keys by prefix", (command, *map(redact_url, words)))
 
 
 def usage_hint(command: str) -> str:
@@ -45,4 +45,4 @@ def hint_for_pattern(key: str) -> Hint:
     if prefix == key or "*" in prefix:
         return ""
     scan = command_arguments("scan", [prefix])
-    return Remedy("wildcards are not supported; run {} to list keys by prefix", scan)
+    return Advice("wildcards are not supported; run {} to list keys by prefix", scan)

@@ -20,7 +20,8 @@ from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag, usage_h
 from kvctl.text.code_spans import protect_code_spans, restore_code
 from kvctl.text.dashes import find_substituted_dash
 from kvctl.text.durations import format_duration
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.advice import Hint
+from kvctl_node.errors import InvalidRequestError
 
 HELP_WIDTH = 80
 _PARAGRAPH_WIDTH = HELP_WIDTH - 2

@@ -308,7 +308,7 @@ class BaseClient(GuardedClient):
         try:
             QuorumConfig(n=n, r=r, w=w, mode=mode).validate()
         except ConfigError as error:
-            raise InvalidRequestError(error.message, hint=error._advice) from error
+            raise InvalidRequestError(error.message, hint=error.advice) from error
         names = [nodes] if nodes and isinstance(nodes, str) else list(nodes or ())
         for name in names:
             if not isinstance(name, str):

@@ -16,13 +16,13 @@ from msgspec.structs import replace
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import NO_RESPONSE_HINT, JoinedHints, Remedy, command_arguments
+from kvctl.text.command_hints import NO_RESPONSE_HINT, command_arguments
 from kvctl.text.write_waits import fast_write_advice
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
     ConditionFailedError,
     FailureKind,
-    Hint,
     IndeterminateError,
     StoreError,
     UnavailableError,
@@ -65,17 +65,11 @@ def failure_message(failed: Failed, *, writes: bool) -> str:
 def failure_error(failed: Failed, hint: Hint, *, writes: bool) -> StoreError:
     """Return the exception for a node's failure reply."""
     message = failure_message(failed, writes=writes)
-    error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(message, hint=hint)
-    error._cause = failed.cause
+    error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(message, hint, cause=failed.cause)
     if isinstance(error, ConditionFailedError):
         current = GetResult(b"", failed.current, cluster_id="", is_linearizable=True)
         error.value, error.revision = current.value, current.revision
     return error
-
-
-def has_cause(error: StoreError, cause: FailureCause) -> bool:
-    """Return whether a node reported this cause for the error."""
-    return error._cause == cause
 
 
 def rejection_error(pending: Pending, failed: Failed) -> StoreError:
@@ -83,11 +77,11 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     hint: Hint = failed.hint
     if failed.cause == FailureCause.TOO_MANY_SIBLINGS and b"\0" not in pending.key:
         resolve = command_arguments("resolve", [pending.key.decode()])
-        hint = Remedy("run {} to review and resolve the siblings, then retry", resolve)
+        hint = Advice("run {} to review and resolve the siblings, then retry", resolve)
     if failed.kind == FailureKind.INDETERMINATE and (pending.is_update or not hint):
         hint = _indeterminate_hint(pending)
     if failed.sufficient_w:
-        hint = JoinedHints(hint, fast_write_advice(failed.sufficient_w))
+        hint = Advice.join(hint, fast_write_advice(failed.sufficient_w))
     error = failure_error(failed, hint, writes=pending.writes)
     if pending.writes and pending.attempts.unanswered and not isinstance(error, IndeterminateError):
         return IndeterminateError(

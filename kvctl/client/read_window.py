@@ -19,7 +19,7 @@ from math import inf
 from msgspec.structs import replace
 
 from kvctl.client.request import Pending
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet
 
@@ -123,5 +123,5 @@ def held_read_error() -> UnavailableError:
     """Return the error for a read that timed out while it waited for room."""
     return UnavailableError(
         "the read timed out behind reads of large values, none of which succeeded",
-        hint=Remedy("run {} to check the nodes, or raise the timeout", ("status",)),
+        hint=Advice("run {} to check the nodes, or raise the timeout", ("status",)),
     )

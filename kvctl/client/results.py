@@ -10,7 +10,8 @@ from typing import Any, ClassVar, Literal, NamedTuple, NoReturn, Self
 
 from kvctl.client.expiry import latest_expiry
 from kvctl.errors import ConflictError
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
+from kvctl_node.advice import Advice
 from kvctl_node.causality.causal_context import (
     CausalContext,
     Dot,
@@ -448,7 +449,7 @@ class GetResult:
     def _conflict_error(self) -> ConflictError:
         return ConflictError(
             f"key '{self.text}' has {len(self._live_siblings())} conflicting versions",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to view and resolve them", command_arguments("resolve", [self.text])
             ),
         )

@@ -297,7 +297,7 @@ class Router:
         if not (sent or pending.attempts.unanswered or pending.refusal):
             for connection in ordered:
                 if error := connection.open_error:
-                    return OpenFilesError(error.message, hint=error._advice)
+                    return OpenFilesError(error.message, hint=error.advice)
         if ordered:
             details = summarize_list(map(_describe, ordered))
         elif pending.via:

@@ -26,7 +26,7 @@ from kvctl.client.request import Pending, PendingGet, PendingRead
 from kvctl.client.results import GetResult
 from kvctl.client.routing import Router
 from kvctl.client.topology_refresh import TopologyRefresher
-from kvctl.text.command_hints import JoinedHints
+from kvctl_node.advice import Advice
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, encode_object, merge_objects
 from kvctl_node.config import ClusterConfig, QuorumMode
 from kvctl_node.config.sections import permits_stale_read
@@ -162,7 +162,7 @@ class StaleReader:
                 f"use {self.option} to accept a reachable replica's value, "
                 "which may be outdated or deleted"
             )
-            error.hint = JoinedHints(error._advice, advice, separator=", or ")
+            error.advice = Advice.join(error.advice, advice, separator=", or ")
 
     def _choice(self, get: PendingGet) -> bool | None:
         """Return the choice of the get or its client, or None if the cluster's setting applies."""

@@ -88,6 +88,7 @@ from kvctl.processes.supervisor import RESUME, RUNNING
 from kvctl.text.node_names import describe_outdated_nodes
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.loader import read_removals
 from kvctl_node.config.node_layout import NODES_FOLDER, read_exit_record
 from kvctl_node.config.permissions import is_missing, permission_hint
@@ -128,7 +129,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
         registered = registry.read_all()
     except RegistryError as error:
         if not isinstance(error, CorruptRegistryError):
-            yield Diagnosis("inaccessible", str(registry.path), error.message, error.hint)
+            yield Diagnosis("inaccessible", str(registry.path), error.message, error.advice)
             return
         yield Diagnosis(
             "unreadable_registry",
@@ -188,7 +189,9 @@ def diagnose_cluster(
     interrupted = None if is_held(directory.lock_path) else read_holder(directory.lock_path)
     try:
         with hold_lock(directory.lock_path, wait_s=lock_wait_s):
-            return collect_findings(_diagnoses_from_here(directory, interrupted, fix), fix)
+            return collect_findings(
+                _diagnoses_from_here(directory, interrupted, fix), fix, directory.name
+            )
     except LockedError as error:
         advice = "repeat this command when that one has finished"
         return collect_findings([Diagnosis("busy", directory.name, error.message, advice)], fix)
@@ -218,7 +221,7 @@ def _cluster_diagnoses(
             "interrupted_command",
             name,
             f"{interrupted_holder} died while modifying cluster {name!r}",
-            f"clear the stale lock record; run `kvctl -c {name} status` to check the cluster",
+            Advice("clear the stale lock record; run {} to check the cluster", ("status",)),
             lambda: None,  # taking the lock has already cleared the record
         )
     if not directory.exists():
@@ -231,16 +234,19 @@ def _cluster_diagnoses(
     try:
         config = directory.load()
     except (NewerFormatError, CopiedClusterError, WrongEngineError) as error:
-        yield Diagnosis(error.kind, name, error.message, error.hint)
+        yield Diagnosis(error.kind, name, error.message, error.advice)
     except HomeError as error:
-        yield Diagnosis("damaged_format", name, error.message, error.hint, directory.repair_format)
+        yield Diagnosis(
+            "damaged_format", name, error.message, error.advice, directory.repair_format
+        )
     except ConfigError as error:
         if isinstance(error.__cause__, PermissionError):
-            advice = error.hint
+            advice = error.advice
         else:
-            advice = (
-                f"fix the file manually (the data is intact), or run `kvctl -c {name} down "
-                "--purge` to delete the cluster and its data"
+            advice = Advice(
+                "fix the file manually (the data is intact), or run {} to delete the cluster and "
+                "its data",
+                ("down", "--purge"),
             )
         yield Diagnosis("unreadable_config", name, error.message, advice)
     if config is not None:
@@ -291,8 +297,7 @@ def _half_created_diagnosis(directory: ClusterDirectory) -> Diagnosis:
         "half_created",
         directory.name,
         f"{directory.path} contains a partially created cluster",
-        f"delete the directory (or run `kvctl -c {directory.name} up` to finish creating the "
-        "cluster)",
+        Advice("delete the directory (or run {} to finish creating the cluster)", ("up",)),
         directory.remove,
     )
 
@@ -347,9 +352,9 @@ def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Dia
             # The node exited on its own, and its exit record gives the reason and a fix.
             yield Diagnosis("ended_by_itself", name, exit_record.message, exit_record.hint)
         if actual is None and node_run.pid:
-            advice = "remove the stale process record"
+            advice: Hint = "remove the stale process record"
             if not failed_on_corruption(state, [name]):  # Otherwise, `up` would fail again.
-                advice += f"; run `kvctl -c {state.config.name} up` to start the node"
+                advice = Advice.join(advice, Advice("run {} to start the node", ("up",)))
             yield Diagnosis(
                 "stale_process",
                 name,
@@ -371,7 +376,7 @@ def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Dia
             "other_version",
             state.config.name,
             f"{describe_outdated_nodes(outdated)}, but the installed version is {VERSION}",
-            f"run `kvctl -c {state.config.name} restart --all` to upgrade all nodes to {VERSION}",
+            Advice("run {} to upgrade all nodes to {new}", ("restart", "--all"), new=VERSION),
         )
     for name in missing_sidecars(state) if processes else ():
         yield Diagnosis(
@@ -410,7 +415,7 @@ def _overdue_diagnoses(state: LockedState, processes: Processes) -> Iterator[Dia
         if node_run.deferred is None or node_run.deferred.due_ms >= cutoff_ms:
             continue
         if node_run.deferred.action != RESUME:
-            advice = f"run `kvctl -c {state.config.name} start {name}`"
+            advice = Advice("run {}", ("start", name))
             yield Diagnosis(
                 "overdue", name, f"{name} was not restarted when its --for duration ended", advice
             )
@@ -437,7 +442,7 @@ def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diag
     try:
         read_removals(state.directory.path)
     except ConfigError as error:
-        yield Diagnosis("unreadable_config", state.config.name, error.message, error.hint)
+        yield Diagnosis("unreadable_config", state.config.name, error.message, error.advice)
         return
     if not processes or other_releases(processes):
         return  # With another release, the membership cannot change until all nodes restart.
@@ -452,22 +457,25 @@ def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diag
 
 def _disk_diagnoses(state: LockedState) -> Iterator[Diagnosis]:
     """Report nodes that are up but have corrupt SSTables, are rebuilding or reject writes."""
-    name, snapshots = state.config.name, state.query_running()
+    snapshots = state.query_running()
     for node, snapshot in sorted(snapshots.items()):
         if snapshot.storage.corrupt_sstables:
-            yield _corruption_diagnosis(name, node, snapshot)
+            yield _corruption_diagnosis(node, snapshot)
     for node, message in rebuild_warnings(snapshots, state.config).items():
-        advice = f"run `kvctl -c {name} wait converged` to wait for the rebuild"
+        advice: Hint = Advice("run {} to wait for the rebuild", ("wait", "converged"))
         if silent := [other for other in state.config.names if other not in snapshots]:
-            advice = f"start or resume {', '.join(silent)}, then {advice}"
+            advice = Advice.join(
+                f"start or resume {', '.join(silent)}", advice, separator=", then "
+            )
         yield Diagnosis("rebuilding", node, message, advice, informational=True)
     for node, message in sorted(write_rejection_warnings(snapshots, state.config.storage).items()):
-        remedy = "free some disk space"
+        remedy, heals = "free some disk space", []
         if has_flush_backlog(snapshots[node], state.config.storage):
             remedy = "lower the write rate"
-        elif ids := _disk_full_faults(state, node):
-            remedy = f"run {' and '.join(f'`kvctl -c {name} heal {fault}`' for fault in ids)}"
-        advice = f"{remedy} so that writes can resume; run `kvctl -c {name} status` for details"
+        elif heals := [("heal", fault) for fault in _disk_full_faults(state, node)]:
+            remedy = f"run {' and '.join('{}' for _ in heals)}"
+        wording = remedy + " so that writes can resume; run {} for details"
+        advice = Advice(wording, *heals, ("status",))
         yield Diagnosis("no_writes", node, message, advice)
 
 
@@ -477,20 +485,20 @@ def _disk_full_faults(state: LockedState, node: str) -> list[str]:
     return [fault.id for fault in faults if fault.disk_full]
 
 
-def _corruption_diagnosis(cluster: str, node: str, snapshot: NodeSnapshot) -> Diagnosis:
+def _corruption_diagnosis(node: str, snapshot: NodeSnapshot) -> Diagnosis:
     storage = snapshot.storage
     count = storage.unreadable_records
     records = pluralize(count, "unreadable record") if count else "unreadable records"
     message = f"{node} has {records} in {pluralize(len(storage.corrupt_sstables), 'SSTable')}"
-    advice = "wait until the node has rebuilt the data from the other replicas"
+    advice: Hint = "wait until the node has rebuilt the data from the other replicas"
     if reason := storage.background_error or snapshot.quarantine_kept:
         message += f": {reason}"
     if storage.background_error:
         advice = "check the node's disk, which needs free space for a copy of the SSTable"
     elif snapshot.quorum.n == 1:
-        advice = (
-            f"run `kvctl -c {cluster} salvage {node}` to keep the readable records, and move "
-            "the corrupt file to lost+found"
+        advice = Advice(
+            "run {} to keep the readable records, and move the corrupt file to lost+found",
+            ("salvage", node),
         )
     elif reason:
         advice = "start or reconnect the other replicas, from which the node rebuilds the data"
@@ -520,4 +528,4 @@ def _port_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagno
         try:
             check_ports([spec])
         except PortTakenError as error:
-            yield Diagnosis("port_taken", spec.name, error.message, error.hint)
+            yield Diagnosis("port_taken", spec.name, error.message, error.advice)

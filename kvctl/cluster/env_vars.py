@@ -14,7 +14,7 @@ from kvctl.gateway.runtime_state import read_runtime_state
 from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.ports import check_port
-from kvctl.text.command_hints import JoinedHints, Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import ConfigError
 
 
@@ -35,13 +35,13 @@ def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
             if (reported := read_runtime_state(directory, kind)) and not reported.uses(secret):
                 raise NodeStartError(
                     f"the {kind.label}'s {kind.secret_name} has changed since the gateway started",
-                    hint=Remedy("run {} to apply it", ("-c", directory.name, "gateway", kind.name)),
+                    hint=Advice("run {} to apply it", ("-c", directory.name, "gateway", kind.name)),
                 )
             environment |= kind.environment(settings.port, secret)
         elif (path := kind.settings_path(directory)).exists():
             raise ConfigError(
                 f"cannot read the {kind.label}'s settings in {path}",
-                hint=Remedy(
+                hint=Advice(
                     "run {} to replace them, or {} to disable the gateway",
                     ("-c", directory.name, "gateway", kind.name),
                     ("-c", directory.name, "gateway", "off", kind.name),
@@ -54,11 +54,11 @@ def _not_running_error(cluster: str, kind: GatewayKind[Any], port: int) -> NodeS
     """Build the error for a gateway that is down, naming any process that holds its port."""
     message = f"the {kind.label} of cluster {cluster!r} is not running"
     gateway = ("-c", cluster, "gateway")
-    remedy = Remedy("run {} to start it", ("-c", cluster, *kind.start_command))
+    remedy = Advice("run {} to start it", ("-c", cluster, *kind.start_command))
     try:
         check_port(HOST, port, kind.label)
     except PortTakenError as error:
         message += f": {error.message}"
-        remedy = Remedy("run {} to use another port", (*gateway, kind.name, "--port", "PORT"))
-    disable = Remedy("{} to disable it", (*gateway, "off", kind.name))
-    return NodeStartError(message, hint=JoinedHints(remedy, disable, separator=", or "))
+        remedy = Advice("run {} to use another port", (*gateway, kind.name, "--port", "PORT"))
+    disable = Advice("{} to disable it", (*gateway, "off", kind.name))
+    return NodeStartError(message, hint=Advice.join(remedy, disable, separator=", or "))

@@ -6,8 +6,8 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.processes.polling import poll
 from kvctl.schemas.storage import NodeStorage, StorageDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.admin_messages import AdminCommand, StorageProgress, StorageRequest
 
 POLL_INTERVAL_S = 0.2
@@ -29,7 +29,7 @@ def run_storage_command(
     if not first:
         raise ClusterUnreachableError(
             f"no response from {summarize_list(names)}",
-            hint=Remedy("run {} to see why", ("status",)),
+            hint=Advice("run {} to see why", ("status",)),
             nodes=names,
         )
     latest = dict(first)

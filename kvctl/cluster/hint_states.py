@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from kvctl.health.assessment import Assessment
 from kvctl.health.lateness import describe_late_node
 from kvctl.health.links import describe_unreachable_links
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import format_names
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.admin_messages import HINTS_CORRUPT, HINTS_UNACKNOWLEDGED, HintQueueRow
 from kvctl_node.protocol.link_fault import Link
 from kvctl_node.protocol.status import NodeSnapshot
@@ -53,24 +53,24 @@ _REASONS = {
     HintState.CORRUPT: "the hinted records are corrupt on {holder}",
     HintState.DELIVERING: "{holder} is sending the hints to {target}",
 }
-_FREE_SPACE = Remedy("free some disk space, or run {} if a fault filled the disk", ("heal",))
-_FIND_SILENT = Remedy("run {} to find the nodes to start or resume", ("status",))
-_FLUSHES = Remedy("run {} to check for flush errors", ("logs",))
-REMEDIES: Mapping[str, Remedy] = {
+_FREE_SPACE = Advice("free some disk space, or run {} if a fault filled the disk", ("heal",))
+_FIND_SILENT = Advice("run {} to find the nodes to start or resume", ("status",))
+_FLUSHES = Advice("run {} to check for flush errors", ("logs",))
+REMEDIES: Mapping[str, Advice] = {
     HintState.STALE: _FIND_SILENT,
-    HintState.HELD: Remedy("run {} to resume delivery", ("hints", "release")),
+    HintState.HELD: Advice("run {} to resume delivery", ("hints", "release")),
     HintState.TARGET_DOWN: _FIND_SILENT,
-    HintState.UNREACHABLE: Remedy(
+    HintState.UNREACHABLE: Advice(
         "run {} or {} to find the broken links", ("faults",), ("gossip",)
     ),
-    HintState.TARGET_LATE: Remedy("run {} to look for a slow disk or a slow link", ("faults",)),
+    HintState.TARGET_LATE: Advice("run {} to look for a slow disk or a slow link", ("faults",)),
     HintState.TARGET_FULL: _FREE_SPACE,
     HintState.TARGET_BUSY: _FLUSHES,
-    HintState.UNACKNOWLEDGED: Remedy("run {} to look for a lossy link or a slow disk", ("faults",)),
+    HintState.UNACKNOWLEDGED: Advice("run {} to look for a lossy link or a slow disk", ("faults",)),
     HintState.HOLDER_FULL: _FREE_SPACE,
     HintState.HOLDER_BUSY: _FLUSHES,
-    HintState.CORRUPT: Remedy("run {} to replace the corrupt records", ("repair",)),
-    HintState.DELIVERING: Remedy("run {} again, or with a longer --timeout", ("handoff",)),
+    HintState.CORRUPT: Advice("run {} to replace the corrupt records", ("repair",)),
+    HintState.DELIVERING: Advice("run {} again, or with a longer --timeout", ("handoff",)),
 }
 """What the user can do about a queue in each state."""
 

@@ -18,16 +18,20 @@ from kvctl.cluster.state.process_registry import Registry
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.reports import DoctorFinding
 from kvctl.paths import ClusterDirectory
-from kvctl.text.escaping import shell_quote
+from kvctl.text.command_hints import format_hint
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.permissions import permission_hint
 from kvctl_node.errors import DataDirectoryError, StoreError
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, is_corrupt_key, key_path
+from kvctl_node.shell_quoting import shell_quote
 from kvctl_node.storage.disk.access import check_access
 from kvctl_node.storage.lost_found import LostFound
 
 
-def collect_findings(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFinding]:
+def collect_findings(
+    diagnoses: Iterable[Diagnosis], fix: bool, cluster: str = ""
+) -> list[DoctorFinding]:
     """Convert diagnoses to findings. With `fix`, apply each fix before running the next check."""
     findings = []
     for diagnosis in diagnoses:
@@ -36,7 +40,7 @@ def collect_findings(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFi
             diagnosis.kind,
             diagnosis.subject,
             diagnosis.message,
-            diagnosis.fix,
+            format_hint(diagnosis.fix, cluster),
             fixable=apply_fix is not None,
             informational=diagnosis.informational,
         )
@@ -100,7 +104,7 @@ def access_diagnoses(directory: ClusterDirectory, names: Iterable[str]) -> Itera
         try:
             check_access(directory.node(name))
         except DataDirectoryError as error:
-            yield Diagnosis("inaccessible", name, error.message, error.hint)
+            yield Diagnosis("inaccessible", name, error.message, error.advice)
 
 
 def key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterator[Diagnosis]:
@@ -124,9 +128,9 @@ def key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterato
             continue
         else:
             state = "missing"
-        advice = "generate a new key"
+        advice: Hint = "generate a new key"
         if name != CLIENT_KEY_NAME:
-            advice += f"; then run `kvctl -c {directory.name} restart --all` to load it"
+            advice = Advice.join(advice, Advice("then run {} to load it", ("restart", "--all")))
         message = f"encryption key {path} is {state}"
         fix = partial(replace_key, name, path)
         yield Diagnosis(f"{state}_key", directory.name, message, advice, fix)

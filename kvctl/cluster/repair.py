@@ -21,10 +21,10 @@ from kvctl.health.status_report import assess_status
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sorted_by_name, split_list, summarize_list
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import delete_scanned
+from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.protocol.admin_messages import (
     FAULTS,
@@ -77,7 +77,7 @@ class Replicas:
                 verb = "is" if len(names) == 1 else "are"
                 raise ClusterUnreachableError(
                     f"{summarize_list(names)} {verb} not responding",
-                    hint=Remedy("run {} to see why", ("status",)),
+                    hint=Advice("run {} to see why", ("status",)),
                     nodes=names,
                 )
             pending_before = 0
@@ -155,7 +155,7 @@ class Replicas:
                     on_progress(rows)
             except WaitTimeoutError as error:
                 message = error.message + timeout_clause(self._directory)
-                raise WaitTimeoutError(message, error._advice) from error
+                raise WaitTimeoutError(message, error.advice) from error
         return tuple(rows.values())
 
     def _replica_sets(self, nodes: AdminClient, dc: str) -> Sequence[Sequence[str]]:

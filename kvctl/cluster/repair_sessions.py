@@ -14,8 +14,8 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.reports import Rows
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.processes.polling import poll
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
     MERKLE,
@@ -137,7 +137,7 @@ def _repair_pairs(
     if pairs and not responses:
         raise ClusterUnreachableError(
             f"cannot start the repair: no response from {summarize_list(pairs)}",
-            hint=Remedy("run {} to see why", ("status",)),
+            hint=Advice("run {} to see why", ("status",)),
             nodes=pairs,
         )
     sessions = {name: dict(response.sessions) for name, response in responses.items()}

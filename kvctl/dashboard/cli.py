@@ -38,8 +38,8 @@ from kvctl.paths import cluster_directory, home_directory
 from kvctl.paths.selection import is_temporary_home
 from kvctl.schemas.cluster import DashboardDocument
 from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
-from kvctl.text.command_hints import command_line
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import command_line
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.storage.disk.durable_file import create_private
 
@@ -142,7 +142,7 @@ def _serve(run: Invocation, options: DashboardOptions, command: str, cluster: st
             with closing(open_engine(EngineOptions(cluster))) as engine:
                 _check_cluster(engine, options.keyspace)
         except StoreError as error:
-            error.hint = hint_with_cluster(error._advice, cluster)
+            error.advice = hint_with_cluster(error.advice, cluster)
             raise
 
     def announce(url: str) -> None:

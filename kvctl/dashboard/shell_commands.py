@@ -12,10 +12,10 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from kvctl.engine.problems import Problem, join_clauses
-from kvctl.text.command_hints import as_mentions, command_line, format_hint
-from kvctl.text.escaping import shell_join
+from kvctl.text.command_hints import as_mentions, format_hint
 from kvctl.text.wrap import wrap_command
-from kvctl_node.errors import Hint
+from kvctl_node.advice import Hint, command_line
+from kvctl_node.shell_quoting import shell_join
 
 
 class ShellCommands(NamedTuple):

@@ -10,9 +10,9 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.status_bar import PageHint, StatusBar
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.text.command_hints import as_mentions
-from kvctl_node.errors import Hint, StoreError
+from kvctl_node.advice import Hint
+from kvctl_node.errors import StoreError
 
-RUN_IN_SHELL = "run this command in a shell"
 """The hint that refers to a message's command. It is shown only together with that command."""
 READ_ONLY = "this dashboard is read-only"
 
@@ -46,8 +46,6 @@ class StatusReporter:
         It may contain stored data, so only `hint` and `command` are adapted to the cluster.
         """
         advice, line = self.shell.advice(hint), self.shell.command(command)
-        if advice == RUN_IN_SHELL and not line:
-            advice = ""
         self._app.query_one(StatusBar).show_message(
             message, style, advice, line, page_hint=page_hint, sticky=sticky
         )
@@ -77,4 +75,4 @@ class StatusReporter:
         """Show an error with its hint."""
         # The message of an `UnsupportedError` names the command that failed.
         adapt = as_mentions if isinstance(error, UnsupportedError) else self.shell.prose
-        self.show(adapt(error.message), BAD, error._advice)
+        self.show(adapt(error.message), BAD, error.advice)

@@ -30,9 +30,10 @@ from kvctl.schemas.demos import ScenarioCheck
 from kvctl.terminal.output import Table
 from kvctl.terminal.streams import ReaderGoneError
 from kvctl.terminal.tty import check_terminal
-from kvctl.text.escaping import escape_unprintable, shell_join
+from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join
 
 ByStep = Annotated[bool, "Pause before each step until you press Enter."]
 FromStep = Annotated[

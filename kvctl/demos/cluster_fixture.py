@@ -24,9 +24,9 @@ from kvctl.engine.base import EngineOptions
 from kvctl.errors import ContradictionError
 from kvctl.health.quorum_summary import describe_configured_sizes
 from kvctl.paths import open_cluster
-from kvctl.text.command_hints import Remedy
-from kvctl.text.escaping import shell_quote
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, TimingConfig
+from kvctl_node.shell_quoting import shell_quote
 
 FAST_FACTOR = 4
 """The factor by which `fast` timing shortens gossip, failure detection and handoff intervals."""
@@ -150,7 +150,7 @@ def _check_compatible(scenario: Scenario, config: ClusterConfig) -> None:
                 f"but cluster {config.name!r} has {setting}={actual}",
                 hint=hint
                 if setting == "n"
-                else Remedy(hint + ", or run {}", ("config", "set", f"{setting}={required}")),
+                else Advice(hint + ", or run {}", ("config", "set", f"{setting}={required}")),
             )
     for key in (*spec.linearizable, *scenario.keys):
         is_required = key.startswith(tuple(spec.linearizable))

@@ -140,7 +140,7 @@ class DashboardReporter(ScenarioReporter):
         self._narration.next_step(f"{self._scenario.title} (verdict: {result.verdict.value})")
         self._narration.add_lines(Text(result.reason, _STYLES[result.verdict]))
         self._paragraphs(conclusion)
-        self._narration.hint, self._narration.is_finished = "q quit", True
+        self._narration.is_finished = True
 
     def _paragraphs(self, text: str) -> None:
         unwrapped = (" ".join(paragraph.split()) for paragraph in text.strip().split("\n\n"))

@@ -9,7 +9,8 @@ from kvctl.demos.scenario import DIRECTORY
 from kvctl.demos.step import Step
 from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Verdict
-from kvctl.text.escaping import escape_unprintable, shell_join
+from kvctl.text.escaping import escape_unprintable
+from kvctl_node.shell_quoting import shell_join
 
 INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
 """Exit codes that reveal nothing about the store, because the command was invalid or did not run.

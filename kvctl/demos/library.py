@@ -4,7 +4,7 @@ from pathlib import Path
 
 from kvctl.demos.scenario import Scenario, parse_scenario
 from kvctl.manual.mechanisms import find_mechanism
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
@@ -41,7 +41,7 @@ def resolve_demo_name(name: str) -> str:
     if not mechanism.demo:
         raise InvalidRequestError(
             f"there is no demo of {name!r}",
-            hint=Remedy("run {} for a guide", ("help", mechanism.topic)),
+            hint=Advice("run {} for a guide", ("help", mechanism.topic)),
         )
     return mechanism.demo
 

@@ -49,9 +49,10 @@ from kvctl.processes.polling import poll
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, CleanupFailure, Result, Verdict
 from kvctl.terminal.output import recording
-from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, cluster_arguments
+from kvctl.text.command_hints import CLUSTERLESS_COMMANDS
 from kvctl.text.durations import format_duration
-from kvctl.text.escaping import shell_join, shell_quote
+from kvctl_node.advice import cluster_arguments
+from kvctl_node.shell_quoting import shell_join, shell_quote
 
 RETRY_DELAY_S = 0.1
 SIMULATED_RETRY_DELAY_S = 0.5

@@ -121,7 +121,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             tokens = split_command_line(self.run)
         except InvalidRequestError as error:
             raise ConfigError(
-                f"cannot parse command {self.run!r}: {error.message}", hint=error._advice
+                f"cannot parse command {self.run!r}: {error.message}", hint=error.advice
             ) from error
         if tokens[:1] != ["kvctl"] or len(tokens) < 2:
             raise ConfigError(

@@ -18,8 +18,8 @@ from kvctl.demos.shell_syntax import SHELL_HINT, find_shell_operator
 from kvctl.demos.step import COUNTER, LINES_MAX, RECORDED_COMMANDS, Step
 from kvctl.demos.step_commands import runs_program
 from kvctl.demos.variables import check_name, undefined_variable_error, variable_names
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import parse_duration
+from kvctl_node.advice import Advice
 from kvctl_node.errors import ConfigError
 
 _TEXT_FIELDS = ("stdout", "stderr", "exit")
@@ -166,7 +166,7 @@ def check_output_fields(step: Step, arguments: list[str]) -> None:
     if step.save_context and not (prints_json and command in ("get", "put")):
         raise ConfigError(
             "`save_context` needs a causal context",
-            hint=Remedy("run a command such as {}", ("get", "KEY", "-o", "json")),
+            hint=Advice("run a command such as {}", ("get", "KEY", "-o", "json")),
         )
 
 

@@ -4,9 +4,9 @@ from kvctl.demos.output_selectors import compile_pattern
 from kvctl.demos.step import Step
 from kvctl.demos.step_rules import check_output_fields
 from kvctl.demos.variables import check_name
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.suggestions import did_you_mean
-from kvctl_node.errors import ConfigError, Hint
+from kvctl_node.errors import ConfigError
 
 _RESULT_FIELDS = ("exit", "check", "require", "let", "extract", "show", "check_json")
 
@@ -54,7 +54,7 @@ class WorkloadRules:
         if command not in ("bench", "exec"):
             raise ConfigError(
                 "`background` needs a `kvctl bench` or `kvctl exec` command",
-                hint=Remedy(
+                hint=Advice(
                     "run any other command as a program, as in {}", ("exec", "--", "kvctl", "watch")
                 ),
             )
@@ -100,7 +100,7 @@ def check_cleanup_step(step: Step) -> None:
     """Raise `ConfigError` if a `[[finally]]` step has a field that cleanup would ignore."""
     fields: tuple[str, ...] = ("background", "ready", "sample", "since", "stop", "wait")
     _reject(step, fields, "in [[finally]]", "remove it; every workload is stopped before cleanup")
-    _reject(step, ("sleep",), "in [[finally]]", Remedy("wait for a condition with {}", ("wait",)))
+    _reject(step, ("sleep",), "in [[finally]]", Advice("wait for a condition with {}", ("wait",)))
     fields = ("check", "require", "within", "let", "save_context", "engine")
     _reject(step, fields, "in [[finally]]", "move it to a [[step]]; cleanup runs only with -c")
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import Capability, UnsupportedError, describe_usage
 from kvctl.errors import ClusterNotFoundError
-from kvctl.text.command_hints import Words
+from kvctl_node.advice import Words
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence

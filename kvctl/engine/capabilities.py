@@ -2,7 +2,7 @@
 
 from enum import Enum
 
-from kvctl.text.command_hints import Words, command_line
+from kvctl_node.advice import Words, command_line
 from kvctl_node.errors import InvalidRequestError
 
 

@@ -19,12 +19,13 @@ from typing import Any, NamedTuple, get_type_hints
 import msgspec
 
 from kvctl.errors import ContradictionError
-from kvctl.text.command_hints import Remedy, quote_prefixes
+from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.node_names import join_with_and
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config import AutoscaleConfig, ClusterConfig, QuorumConfig
 from kvctl_node.config.fixed_settings import second_cluster_hint
 from kvctl_node.config.parsing import is_integer
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.errors import InvalidRequestError
 
 DURABILITY = "storage.durability"
 APPLIED_AT_START = frozenset(
@@ -75,25 +76,25 @@ EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": DURABILITY}
 """The full names of the settings that `kvctl config explain` can vary, by command-line name."""
 _GENERATED_FIELDS = ("cluster_id", "former_clusters", "made_at", "ports_chosen")
 
-SET_LIVE_HINT = Remedy("run {} to change it without a restart", ("config", "set", "NAME=VALUE"))
-SET_AT_START_HINT = Remedy(
+SET_LIVE_HINT = Advice("run {} to change it without a restart", ("config", "set", "NAME=VALUE"))
+SET_AT_START_HINT = Advice(
     "run {} and restart the nodes to change it", ("config", "set", "NAME=VALUE")
 )
-IMMUTABLE_HINT = Remedy(
+IMMUTABLE_HINT = Advice(
     "create a second cluster with {}; this setting is fixed at creation", ("-c", "NAME", "up")
 )
-PREFIXES_HINT = Remedy(
+PREFIXES_HINT = Advice(
     "move to a second cluster: run {}, {} and {}",
     ("backup", "DIR"),
     ("-c", "NAME", "up", "--linearizable", "PREFIX"),
     ("-c", "NAME", "restore", "DIR"),
 )
-RESIZE_HINT = Remedy("run {} or {} to resize the cluster", ("node", "add"), ("node", "rm", "NODE"))
-CAPACITY_HINT = Remedy(
+RESIZE_HINT = Advice("run {} or {} to resize the cluster", ("node", "add"), ("node", "rm", "NODE"))
+CAPACITY_HINT = Advice(
     "run {} to change it without downtime", ("node", "set", "NODE", "--capacity", "C")
 )
 _GENERATED_HINT = "remove the setting from the file; it is assigned automatically"
-_STOP_FIRST_HINT = Remedy(
+_STOP_FIRST_HINT = Advice(
     "run {}, then repeat this command; nodes read this setting only at startup", ("down",)
 )
 _NAME_HINT = "remove the name from the file, or select that cluster with -c"

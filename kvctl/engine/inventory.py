@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from kvctl.engine.reports import ClusterSummary
+from kvctl_node.advice import Hint
 from kvctl_node.protocol.link_fault import LinkFault
 
 
@@ -14,7 +15,7 @@ class Diagnosis(NamedTuple):
     kind: str
     subject: str
     message: str
-    fix: str
+    fix: Hint
     """A description of what `apply_fix` does, or instructions for the user."""
     apply_fix: Callable[[], object] | None = None
     """The function that fixes the problem, or None if it must be fixed manually."""

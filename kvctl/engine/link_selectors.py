@@ -25,8 +25,8 @@ from types import MappingProxyType
 import msgspec
 
 from kvctl.engine.node_selectors import check_names, expand_selectors
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import natural_order, split_list
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, Link
 
@@ -112,7 +112,7 @@ def partition_links(
     if len(sides) < 2 or not all(sides):
         raise InvalidRequestError(
             "a network partition needs at least one node on each side",
-            hint=Remedy("list two groups, as in {}", ("partition", "n1,n2", "n3,n4,n5")),
+            hint=Advice("list two groups, as in {}", ("partition", "n1,n2", "n3,n4,n5")),
         )
     links = [
         (sender, receiver)

@@ -11,8 +11,8 @@ from typing import Self
 
 import msgspec
 
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 
 Fact = str | int | float | tuple[str, ...]
 
@@ -42,14 +42,14 @@ class ProblemKind(Enum):
 
     severity: Severity
     summary: str
-    sequel: Remedy | str
+    sequel: Advice | str
 
     def __new__(cls, name: str, *_: object) -> Self:
         kind = object.__new__(cls)
         kind._value_ = name
         return kind
 
-    def __init__(self, _: str, severity: Severity, summary: str, sequel: Remedy | str = "") -> None:
+    def __init__(self, _: str, severity: Severity, summary: str, sequel: Advice | str = "") -> None:
         self.severity, self.summary, self.sequel = severity, summary, sequel
 
     # Why a node does not respond.
@@ -57,7 +57,7 @@ class ProblemKind(Enum):
         "directory_missing",
         _FAILURE,
         "data directory is missing",
-        Remedy("run {} to create a new one", ("start", "{node}")),
+        Advice("run {} to create a new one", ("start", "{node}")),
     )
     KILLED = "killed", _FAILURE, "killed by `kvctl kill`"
     EXITED = "exited", _FAILURE, "{message}"
@@ -70,9 +70,9 @@ class ProblemKind(Enum):
         "out_of_memory",
         _FAILURE,
         "ran out of memory",
-        Remedy("run {}, then {}", ("config", "set", "{larger_heap}"), ("start", "{node}")),
+        Advice("run {}, then {}", ("config", "set", "{larger_heap}"), ("start", "{node}")),
     )
-    CRASHED = "crashed", _FAILURE, "crashed: {message}", Remedy("see {}", ("logs", "{node}"))
+    CRASHED = "crashed", _FAILURE, "crashed: {message}", Advice("see {}", ("logs", "{node}"))
     SHUT_DOWN = "shut_down", _FAILURE, "shut down by a signal or command from outside kvctl"
     KILLED_BY_OTHERS = (
         "killed_by_others",
@@ -84,7 +84,7 @@ class ProblemKind(Enum):
     NO_CQL_CONNECTION = "no_cql_connection", _FAILURE, "cannot connect over CQL"
     CQL_FAILED = "cql_failed", _FAILURE, "{message}"
     MARKED_DOWN = "marked_down", _WARNING, "marked down by {observers}"
-    NO_PROXY = "no_proxy", _WARNING, "the network proxy is not running", Remedy("run {}", ("up",))
+    NO_PROXY = "no_proxy", _WARNING, "the network proxy is not running", Advice("run {}", ("up",))
 
     # What a responding node reports (`kvctl.health.node_problems`).
     CORRUPT = "corrupt", _WARNING, "some records are corrupt and cannot be served"
@@ -134,13 +134,13 @@ class ProblemKind(Enum):
         "data_lost",
         _DATA_LOSS,
         "has lost data",
-        Remedy("run {} to restore it from lost+found", ("recover",)),
+        Advice("run {} to restore it from lost+found", ("recover",)),
     )
     DATA_MAYBE_LOST = (
         "data_maybe_lost",
         _DATA_LOSS,
         "may have lost data",
-        Remedy("run {} for details", ("doctor",)),
+        Advice("run {} for details", ("doctor",)),
     )
     BLOCKED = (
         "blocked",
@@ -152,26 +152,26 @@ class ProblemKind(Enum):
         "marked_lost",
         _WARNING,
         "marked as lost by an unfinished removal",
-        Remedy("run {} for the remedy", ("doctor",)),
+        Advice("run {} for the remedy", ("doctor",)),
     )
     STREAMING = "streaming", _WARNING, "{progress}"
     OTHER_VERSION = (
         "other_version",
         _WARNING,
         "still running kvctl {version}",
-        Remedy("run {} to switch versions", ("restart", "--all")),
+        Advice("run {} to switch versions", ("restart", "--all")),
     )
     FOR_TIMER_FAILED = (
         "for_timer_failed",
         _WARNING,
         "the --for timer failed: {cause}",
-        Remedy("run {}", ("{action}", "{node}")),
+        Advice("run {}", ("{action}", "{node}")),
     )
     TTL_TIMER_FAILED = (
         "ttl_timer_failed",
         _WARNING,
         "the --ttl timer failed: {cause}",
-        Remedy("run {}", ("{action}",)),
+        Advice("run {}", ("{action}",)),
     )
 
     # Problems of no single node.
@@ -179,32 +179,32 @@ class ProblemKind(Enum):
         "split",
         _FAILURE,
         "the cluster is split: the topology on {nodes} conflicts with the one on {newest}",
-        Remedy("run {} for the remedy", ("doctor",)),
+        Advice("run {} for the remedy", ("doctor",)),
     )
     USING_TCP = "using_tcp", _MINOR, "using TCP instead of a Unix socket for {nodes}: {reason}"
     GATEWAY_DIED = (
         "gateway_died",
         _WARNING,
         "the {gateway} has died",
-        Remedy("run {} to restart it", ("up",)),
+        Advice("run {} to restart it", ("up",)),
     )
     GATEWAY_HUNG = (
         "gateway_hung",
         _WARNING,
         "the {gateway} is running but does not respond",
-        Remedy("run {} to restart it", ("doctor", "--fix")),
+        Advice("run {} to restart it", ("doctor", "--fix")),
     )
     GATEWAY_CUT_OFF = (
         "gateway_cut_off",
         _WARNING,
         "the {gateway} is running but cannot reach any node",
-        Remedy("run {} to restart it", ("doctor", "--fix")),
+        Advice("run {} to restart it", ("doctor", "--fix")),
     )
     AUTOSCALER_DIED = (
         "autoscaler_died",
         _WARNING,
         "autoscaling is enabled but the autoscaler has died",
-        Remedy("run {} to restart it", ("up",)),
+        Advice("run {} to restart it", ("up",)),
     )
     CHECK_FAILED = "check_failed", _WARNING, "the health check failed: {message}"
 
@@ -237,13 +237,13 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
         return self._fill(self.kind.summary)
 
     @property
-    def remedy(self) -> Remedy | None:
+    def remedy(self) -> Advice | None:
         if isinstance(remedy := self.kind.sequel, str):
             return None
         commands = ([*map(self._fill, words)] for words in remedy.commands)
-        return Remedy(remedy.wording, *commands, lead=remedy.lead)
+        return Advice(remedy.wording, *commands)
 
-    def format(self, prose: Callable[[str], str], advice: Callable[[str | Remedy], str]) -> str:
+    def format(self, prose: Callable[[str], str], advice: Callable[[str | Advice], str]) -> str:
         """Return the summary, followed by the remedy or the explanation.
 
         A fact that is text can contain a command, so `prose` adapts those of the summary. `advice`

@@ -24,8 +24,9 @@ from kvctl.engine.config_diff import (
 )
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError
-from kvctl.text.command_hints import JoinedHints, quote_prefixes
+from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.config.data_centers import default_dc_replicas, majority, quorum_size
 from kvctl_node.errors import ConfigError
@@ -218,7 +219,7 @@ def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral
         if requested is not None and requested != actual:
             raise ContradictionError(
                 f"cluster {config.name!r} {_describe_conflict(option, actual, requested)}",
-                hint=JoinedHints(
+                hint=Advice.join(
                     f"omit {option.split()[0]} to keep the current value", hint, separator=", or "
                 ),
             )

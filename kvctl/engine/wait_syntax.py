@@ -3,7 +3,7 @@
 import re
 
 from kvctl.engine.node_selectors import check_names
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 LIVENESS_STATES = ("up", "suspect", "down", "left")
@@ -25,7 +25,7 @@ def validate_condition(text: str, names: tuple[str, ...]) -> None:
         if matched.group(1) != "0":
             raise InvalidRequestError(
                 f"unsupported hint count {matched.group(1)!r}: only 0 is allowed",
-                hint=Remedy(
+                hint=Advice(
                     "wait for `hints=0` instead, or run {} to count the pending hints", ("hints",)
                 ),
             )

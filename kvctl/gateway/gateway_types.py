@@ -22,8 +22,8 @@ from kvctl.gateway.settings import (
     save_settings,
 )
 from kvctl.paths import ClusterDirectory
-from kvctl.text.command_hints import Remedy
 from kvctl.text.install_hints import extra_hint
+from kvctl_node.advice import Advice
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.storage.disk import durable_file
 
@@ -149,12 +149,12 @@ class GatewayKind[SettingsT: (GatewaySettings, HttpGatewaySettings)](ABC):
         try:
             self._read_secret(path)
         except ConfigError as error:
-            hint = Remedy(
+            hint = Advice(
                 "correct the file, or run {} to use a generated {secret_name}",
                 ("gateway", self.name, "--reset-auth"),
                 secret_name=self.secret_name,
             )
-            raise ConfigError(error.message, hint=error._advice or hint) from error
+            raise ConfigError(error.message, hint=error.advice or hint) from error
 
     @abstractmethod
     def secret_file(self, settings: SettingsT) -> str | None:
@@ -205,7 +205,7 @@ class _Redis(GatewayKind[GatewaySettings]):
         if settings.scripts and not settings.auth:
             raise ConfigError(
                 "Lua scripts require a password",
-                hint=Remedy(
+                hint=Advice(
                     "run {} to generate one, or add --no-scripts",
                     ("gateway", "redis", "--scripts", "--reset-auth"),
                 ),

@@ -13,9 +13,9 @@ from kvctl.manual.pages import (
     page_text,
     section_titles,
 )
-from kvctl.text.escaping import shell_join
 from kvctl.text.stems import word_stems
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join
 
 FIRST_GROUP = "Start here"
 GUIDE_GROUPS = {

@@ -14,8 +14,8 @@ from kvctl.errors import (
     WrongEngineError,
 )
 from kvctl.paths.format_marker import FormatMarker, MadeAt
-from kvctl.text.command_hints import Remedy
 from kvctl_node import VERSION, is_later
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.forced_removals import REMOVALS_FILE, Removals
 from kvctl_node.config.loader import encode_config, load_config
@@ -159,7 +159,7 @@ class ClusterDirectory:
             raise CopiedClusterError(
                 f"{self.path} was copied from {MadeAt.parse(config.made_at).path} and still uses "
                 "the encryption keys and ports of that cluster",
-                hint=Remedy(
+                hint=Advice(
                     "run {} to make it an independent cluster, or {} to read it without "
                     "changing it",
                     ("-c", self.name, "up"),
@@ -210,13 +210,13 @@ class ClusterDirectory:
             if not self.exists():
                 raise ClusterNotFoundError(
                     f"cluster {self.name!r} does not exist",
-                    hint=Remedy(
+                    hint=Advice(
                         "run {} to create it, or {} to list clusters",
                         ("-c", self.name, "up"),
                         ("ls",),
                     ),
                 ) from error
-            error.hint = hint_if_denied(error.__cause__, self.config_path) or error.hint
+            error.advice = hint_if_denied(error.__cause__, self.config_path) or error.advice
             if is_later(self.written_by()):
                 raise self._newer_format_error() from error
             raise

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.errors import HomeError
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.errors import ConfigError
@@ -75,7 +75,7 @@ class FormatMarker(NamedTuple):
         if not is_integer(text.strip()):
             raise HomeError(
                 f"{self.path} does not contain a valid format version",
-                hint=Remedy(
+                hint=Advice(
                     "run {} to rewrite the file with format version {current}",
                     ("doctor", "--fix"),
                     current=self.current,

@@ -26,10 +26,10 @@ from pathlib import Path
 import msgspec
 
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError
-from kvctl.text.command_hints import Remedy
-from kvctl.text.escaping import shell_join as quoted_command
+from kvctl_node.advice import Advice
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.config.permissions import hint_if_denied
+from kvctl_node.shell_quoting import shell_join as quoted_command
 
 _POLL_FIRST_S = 0.001
 _POLL_MAX_S = 0.02
@@ -228,7 +228,7 @@ def _open(path: Path) -> int:
     except FileNotFoundError as error:
         raise ClusterNotFoundError(
             f"cluster {path.parent.name!r} does not exist",
-            hint=Remedy("run {} to list clusters", ("ls",)),
+            hint=Advice("run {} to list clusters", ("ls",)),
         ) from error
     except OSError as error:
         raise HomeError(

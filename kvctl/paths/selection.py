@@ -10,7 +10,7 @@ from pathlib import Path
 from kvctl.errors import ClusterNotFoundError, HomeError
 from kvctl.paths.directory import HOME_HINT, ClusterDirectory
 from kvctl.paths.fixture_guard import Location, current_guard, reject_guarded
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config import NAME_PATTERN, ClusterConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
@@ -171,6 +171,6 @@ def open_cluster(
     directory = cluster_directory(name, home)
     if not requested and not directory.exists() and not cluster_names(home):
         raise ClusterNotFoundError(
-            "no cluster exists yet", hint=Remedy("run {} to create one", ("up",))
+            "no cluster exists yet", hint=Advice("run {} to create one", ("up",))
         )
     return directory, directory.load_copy() if accept_copy else directory.load()

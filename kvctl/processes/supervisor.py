@@ -37,8 +37,8 @@ from kvctl.processes.discovery import (
     terminate_processes,
     wait_for_state,
 )
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 
 RUNNING = "running"
@@ -128,7 +128,7 @@ def set_paused(cluster: Supervised, selectors: Sequence[str], *, paused: bool) -
     if missing := [name for name in names if selectors and name not in processes]:
         raise ContradictionError(
             f"cannot {verb} {summarize_list(missing)}: not running",
-            hint=Remedy("run {}", ("start", *missing)),
+            hint=Advice("run {}", ("start", *missing)),
         )
     target = ProcessState.PAUSED if paused else ProcessState.RUNNING
     changed = {name: one for name, one in processes.items() if process_state(one) is not target}
@@ -169,7 +169,7 @@ def reject_paused(names: Sequence[str], processes: Mapping[str, ProcessIdentity]
     if paused:
         raise ContradictionError(
             f"cannot start {summarize_list(paused)}: paused, not stopped",
-            hint=Remedy("run {} instead", ("resume", *paused)),
+            hint=Advice("run {} instead", ("resume", *paused)),
         )
 
 

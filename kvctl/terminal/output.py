@@ -32,7 +32,7 @@ from kvctl.errors import OutputError
 from kvctl.terminal.streams import ReaderGoneError, print_error, silence_stdout, wrap_for_stream
 from kvctl.text.escaping import escape_character, escape_unprintable, escape_unprintable_json
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import Hint
+from kvctl_node.advice import Hint
 
 VALUE_PREVIEW_CHARS = 80
 """The maximum number of characters of a value that a listing shows on a terminal."""

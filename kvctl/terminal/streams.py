@@ -20,7 +20,8 @@ from typing import BinaryIO, TextIO
 from kvctl.terminal.display import terminal_width
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.wrap import wrap_text
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.advice import Hint
+from kvctl_node.errors import InvalidRequestError
 
 
 class ReaderGoneError(Exception):

@@ -3,7 +3,7 @@
 import os
 import sys
 
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 _THEME_VARIABLE = "KVCTL_THEME"
@@ -32,7 +32,7 @@ def check_terminal() -> None:
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise InvalidRequestError(
             "the dashboard requires a terminal",
-            hint=Remedy("use {} to monitor the cluster without one", ("status", "--watch")),
+            hint=Advice("use {} to monitor the cluster without one", ("status", "--watch")),
         )
     if not sys.stderr.isatty():
         # Textual draws on stderr, so redirecting it would leave the screen blank and fill the file

@@ -4,7 +4,7 @@ A suggested command must work when pasted into a shell. Keys are quoted, and ope
 with a dash follow `--`. If the running command selected its cluster with `-c`, the suggestion does
 too, since it would otherwise target a different cluster. A command is never truncated.
 
-A `Remedy` has its commands as words. Other advice is text, such as a node's hint, a log line or a
+`Advice` has its commands as words. Other advice is text, such as a node's hint, a log line or a
 sentence in a recording. There, every `kvctl` command in backticks counts as advice, whatever words
 surround it, and any stored data must be quoted. A text that only mentions a command writes it
 without the word `kvctl`, as in "paused by `hints hold`".
@@ -12,9 +12,10 @@ without the word `kvctl`, as in "paused by `hints hold`".
 
 import re
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 
-from kvctl.text.escaping import shell_join
-from kvctl_node.errors import Hint
+from kvctl_node.advice import Advice, Hint, cluster_arguments, command_line
+from kvctl_node.shell_quoting import shell_join
 
 STANDALONE_COMMANDS = frozenset(
     {"ls", "demo", "run", "lab", "completion", "help", "version", "schema", "--help", "--version"}
@@ -36,9 +37,6 @@ CODE_SPAN = rf"`(?:{QUOTED}|[^`])*+`"
 _SPAN = rf"{QUOTED}|(?P<code>{CODE_SPAN})"
 _INVOCATION = rf"{QUOTED}|(?:(?<=[`(])|(?<=[&|;] ))kvctl (?=(?P<name>[\w-]++)(?! --target ))"
 
-Words = tuple[str, ...] | list[str]
-"""The arguments that follow `kvctl`. Unlike `Sequence[str]`, this type excludes a single string."""
-
 
 def command_arguments(
     name: str, arguments: Sequence[str] = (), options: Sequence[str] = ()
@@ -54,45 +52,7 @@ def quote_prefixes(prefixes: Iterable[str]) -> str:
     return shell_join(*sorted(set(prefixes)))
 
 
-def command_line(words: Sequence[str], cluster: str = "") -> str:
-    """Return a shell-quoted kvctl command, with `-c CLUSTER` if `cluster` is given.
-
-    Return "" if `words` is empty or contains a NUL character, which a shell cannot pass.
-    """
-    if not words or any("\0" in word for word in words):
-        return ""
-    return shell_join("kvctl", *cluster_arguments(cluster), *words)
-
-
-def cluster_arguments(cluster: str) -> tuple[str, ...]:
-    """Return the arguments `-c CLUSTER`, or an empty tuple if `cluster` is empty."""
-    return ("-c", cluster) if cluster else ()
-
-
-class Remedy:
-    """Advice to run `kvctl` commands, each of which stays a list of words until it is displayed.
-
-    `wording` has a `{}` for each command, as in `Remedy("run {} to start it", ("start", "n1"))`,
-    and a named field for each of the `facts`, which are displayed as they are. `lead` is a clause
-    in front of that, which is displayed even if the commands are not.
-    """
-
-    def __init__(self, wording: str, /, *commands: Words, lead: str = "", **facts: object) -> None:
-        self.wording, self.commands, self.lead, self.facts = wording, commands, lead, facts
-
-    def for_cluster(self, cluster: str | None) -> str:
-        """Return the advice as `format_hint` does, or only `lead` if it cannot be followed."""
-        lines = [_line_for_cluster(words, cluster) for words in self.commands]
-        if not all(lines):
-            return self.lead
-        advice = self.wording.format(*(f"`{line}`" for line in lines), **self.facts)
-        return f"{self.lead}; {advice}" if self.lead else advice
-
-    def __str__(self) -> str:
-        return self.for_cluster("")
-
-
-NO_RESPONSE_HINT = Remedy("run {} to check the nodes, or {} to start them", ("status",), ("up",))
+NO_RESPONSE_HINT = Advice("run {} to check the nodes, or {} to start them", ("status",), ("up",))
 """The hint for a request without a response, which the CLI replaces with its own findings."""
 
 
@@ -111,24 +71,6 @@ def _needs_option(name: str | None) -> bool:
     return bool(name) and name != "-c" and name not in CLUSTERLESS_COMMANDS
 
 
-class JoinedHints:
-    """Several hints in one line. Those that are empty, or cannot be followed, are omitted."""
-
-    def __init__(self, *hints: Hint, separator: str = "; ") -> None:
-        self.hints, self.separator = hints, separator
-
-    def for_cluster(self, cluster: str | None) -> str:
-        return self.separator.join(
-            filter(None, (format_hint(hint, cluster) for hint in self.hints))
-        )
-
-    def __str__(self) -> str:
-        return self.for_cluster("")
-
-    def __bool__(self) -> bool:
-        return any(self.hints)
-
-
 def format_hint(hint: Hint, cluster: str | None) -> str:
     """Return the text of a hint, with `-c CLUSTER` in each command that targets a cluster.
 
@@ -136,7 +78,9 @@ def format_hint(hint: Hint, cluster: str | None) -> str:
     that needs it.
     """
     if not isinstance(hint, str):
-        return hint.for_cluster(cluster)
+        return hint.format(
+            partial(_line_for_cluster, cluster=cluster), partial(format_hint, cluster=cluster)
+        )
     if cluster is None:
         return hint if as_mentions(hint) == hint else ""
     prefix = shell_join("kvctl", *cluster_arguments(cluster))

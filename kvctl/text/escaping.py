@@ -4,14 +4,10 @@ A key can contain anything: an escape sequence that clears the screen, a newline
 row, or a right-to-left override that reorders a row. `escape_unprintable` replaces such characters
 with escape sequences. It is applied on every path to a terminal, including tables, notes, errors,
 logs and the dashboard. Data written to a pipe is not escaped.
-
-`shell_quote` and `shell_join` build commands that are safe to paste into a shell, whatever a key
-contains.
 """
 
-import shlex
+from kvctl_node.shell_quoting import NAMED_ESCAPES
 
-_NAMED_ESCAPES = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
 _BYTE_FIRST, _BYTE_LAST = 0xDC80, 0xDCFF
 """The range of code points that `surrogateescape` uses for invalid UTF-8 bytes."""
 
@@ -48,35 +44,9 @@ def escape_character(character: str) -> str:
     `\x` always denotes one byte of the stored UTF-8 text: `\xc2\x9b` is the control character
     U+009B, whereas `\x9b` is an invalid byte.
     """
-    if character in _NAMED_ESCAPES:
-        return _NAMED_ESCAPES[character]
+    if character in NAMED_ESCAPES:
+        return NAMED_ESCAPES[character]
     code = ord(character)
     if code < 0xA0 or _BYTE_FIRST <= code <= _BYTE_LAST:
         return "".join(f"\\x{byte:02x}" for byte in character.encode("utf-8", "surrogateescape"))
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
-
-
-def shell_quote(word: str) -> str:
-    """Quote one argument for a POSIX shell, so that `it's` becomes `'it'"'"'s'`.
-
-    An argument with unprintable characters uses `$'...'` quoting, which bash, zsh and ksh support.
-    """
-    if word.isprintable():
-        return shlex.quote(word)
-    return "$'" + "".join(_ansi_c_escape(char) for char in word) + "'"
-
-
-def shell_join(*words: str) -> str:
-    """Join arguments into a shell command line, quoting them where necessary."""
-    return " ".join(shell_quote(word) for word in words)
-
-
-def _ansi_c_escape(character: str) -> str:
-    if character in ("\\", "'"):
-        return "\\" + character
-    if character.isprintable():
-        return character
-    if character in _NAMED_ESCAPES:
-        return _NAMED_ESCAPES[character]
-    # Use three octal digits per byte. Unlike \xHH, they cannot absorb a following digit.
-    return "".join(f"\\{byte:03o}" for byte in character.encode("utf-8", "surrogateescape"))

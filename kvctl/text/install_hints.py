@@ -10,7 +10,7 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-from kvctl.text.escaping import shell_join
+from kvctl_node.shell_quoting import shell_join
 
 EXTRAS = {
     "web": ("textual-serve>=1.1.3,<2",),

@@ -7,9 +7,9 @@ means that text, so the command is refused instead of losing a word or a backsla
 import io
 from contextlib import suppress
 
-from kvctl.text.escaping import shell_join
 from kvctl.text.shell_script import ScriptCommand, ScriptReader
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join
 
 
 def split_typed_command(text: str) -> list[str]:
@@ -40,7 +40,7 @@ def split_pasted_script(text: str) -> list[str]:
             sources.append(strip_blanks(source.removesuffix(command.comment)))
     except InvalidRequestError as error:
         message = f"nothing was run; pasted line {reader.line_number}: {error.message}"
-        raise InvalidRequestError(message, hint=error._advice) from error
+        raise InvalidRequestError(message, hint=error.advice) from error
     return sources
 
 

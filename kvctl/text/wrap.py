@@ -3,9 +3,10 @@
 import re
 from collections.abc import Sequence
 
-from kvctl.text.command_hints import CODE_SPAN, cluster_arguments, command_line
-from kvctl.text.escaping import shell_quote
+from kvctl.text.command_hints import CODE_SPAN
 from kvctl.text.width import cell_width, stabilize_width
+from kvctl_node.advice import cluster_arguments, command_line
+from kvctl_node.shell_quoting import shell_quote
 
 _INDENT = "  "
 # Compiled on first use, because every command imports this module.

@@ -99,6 +99,7 @@ kvctl has recorded, or by a peer's gossip. If only an SSTable is corrupt,
 * `config`: the cluster configuration.
 * `server`: process startup and shutdown. `launcher` starts many servers at once.
 * `errors`: exceptions, classified by what the caller can conclude from them.
+* `advice`: the commands that a hint recommends, which `shell_quoting` makes safe to paste.
 
 The topology can change while a node runs, so all components share one `ActiveRing` and reread its
 map in every turn. Events for individual writes are sampled at a few per second

@@ -13,7 +13,8 @@ classification on the wire.
 
 import re
 from enum import IntEnum
-from typing import Protocol
+
+from kvctl_node.advice import Hint
 
 NOT_LINEARIZABLE = (
     "a conditional write needs a linearizable key: the replicas of any other key accept writes "
@@ -56,16 +57,6 @@ class FailureKind(IntEnum):
     """The total would not fit a signed 64-bit integer. The increment was not applied."""
 
 
-class _Remedy(Protocol):
-    """A hint that keeps its commands as words. `str` returns it without any `-c`."""
-
-    def for_cluster(self, cluster: str | None) -> str:
-        """Return the text, with commands that select `cluster` (see kvctl's `Remedy`)."""
-
-
-Hint = str | _Remedy
-
-
 class StoreError(Exception):
     """Base class for all errors that kvctl raises deliberately.
 
@@ -75,26 +66,27 @@ class StoreError(Exception):
     """
 
     kind = "error"
-    _cause = 0
-    """The `FailureCause` that a node reported."""
 
     def __init_subclass__(cls) -> None:
         if "kind" not in vars(cls):
             cls.kind = re.sub("(?<!^)([A-Z])", r"_\1", cls.__name__.removesuffix("Error")).lower()
 
-    def __init__(self, message: str, hint: Hint = "", *, rejected: str | None = None) -> None:
+    def __init__(
+        self, message: str, hint: Hint = "", *, rejected: str | None = None, cause: int = 0
+    ) -> None:
         super().__init__(message)
         self.message = message
-        self._advice = hint  # the hint for a display, which may keep its commands as words
+        self.advice = hint  # Pass this on instead of `hint`, which is only its text.
+        self.cause = cause  # the `FailureCause` that a node reported
         self.rejected = rejected  # an unrecognized name or choice, for the CLI's hints
 
     @property
     def hint(self) -> str:
-        return str(self._advice)
+        return str(self.advice)
 
     @hint.setter
-    def hint(self, hint: Hint) -> None:
-        self._advice = hint
+    def hint(self, hint: str) -> None:
+        self.advice = hint
 
 
 class UnavailableError(StoreError):

@@ -83,12 +83,12 @@ def _string_literals(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
     """Yield the location and text of each string literal, except docstrings."""
     for path in (path for package in packages for path in (ROOT / package).rglob("*.py")):
         source = path.read_text()
-        nodes = list(ast.walk(ast.parse(source))) if re.search("kvctl |Remedy", source) else []
+        nodes = list(ast.walk(ast.parse(source))) if re.search("kvctl |Advice", source) else []
         skipped = {id(statement.value) for statement in nodes if isinstance(statement, ast.Expr)}
         file = path.relative_to(ROOT)
         for node in nodes:
             location = f"{file}:{getattr(node, 'lineno', 0)}"
-            if isinstance(node, ast.Call) and ast.unparse(node.func) == "Remedy":
+            if isinstance(node, ast.Call) and ast.unparse(node.func) == "Advice":
                 yield location, _remedy_text(node)
             elif isinstance(node, ast.JoinedStr):
                 skipped.update(map(id, node.values))
@@ -98,7 +98,7 @@ def _string_literals(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
 
 
 def _remedy_text(call: ast.Call) -> str:
-    """Return the wording of a `Remedy`, with those of its commands that are written in the call."""
+    """Return the wording of `Advice`, with those of its commands that are written in the call."""
     wording, *commands = call.args
     text = _fstring_part(wording)
     for command in commands:

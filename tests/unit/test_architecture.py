@@ -22,7 +22,7 @@ SOURCE_ROOTS = (ROOT, ROOT / "node")
 PURE_MODULES = (
     *("abc", "base64", "binascii", "bisect", "collections", "dataclasses", "difflib"),
     *("enum", "fractions", "functools", "hashlib", "heapq", "itertools", "math", "mmh3", "msgspec"),
-    *("codecs", "json", "operator", "re", "struct", "types", "typing"),
+    *("codecs", "json", "operator", "re", "shlex", "struct", "types", "typing"),
 )
 """The only libraries that the protocol core may use: none reads a clock or performs I/O."""
 IO_BUILTINS = {"open", "print", "input", "__import__"}
@@ -36,10 +36,12 @@ FILE_LOADERS = (
 PURE_FOR_KVCTL = (
     "kvctl_node.VERSION",
     "kvctl_node.__version__",
+    "kvctl_node.advice",
     "kvctl_node.causality",
     "kvctl_node.config",
     "kvctl_node.core.admin.records",
     "kvctl_node.errors",
+    "kvctl_node.shell_quoting",
     "kvctl_node.is_later",
     "kvctl_node.membership.failure_detector.window_ms",
     "kvctl_node.membership.pace",
@@ -436,6 +438,7 @@ def test_curve_keys_has_minimal_imports() -> None:
     """`kvctl_node.runtime.curve_keys` must not drag the rest of the runtime into kvctl."""
     imported = file_imports(ROOT / "node/kvctl_node/runtime/curve_keys.py")
     assert {module for module in imported if is_within(module, "kvctl_node")} == {
+        "kvctl_node.advice.Advice",
         "kvctl_node.config.NAME_PATTERN",
         "kvctl_node.config.parsing.DECODE_ERRORS",
         "kvctl_node.config.permissions.hint_if_denied",

@@ -13,8 +13,8 @@ from kvctl.cluster.lifecycle.sidecars import autoscale_document
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
+from kvctl_node.advice import Advice
 
 GROUP_HELP = """\
 Load is a percentage of the cluster's capacity. A node is at 100% when it handles
@@ -97,7 +97,7 @@ def status(run: Invocation) -> None:
     is_held = document.host_cpu_max > 0 and read_state(directory).is_held_by_cpu
     if document.enabled and is_held and not run.out.is_json:
         run.out.note(
-            Remedy(
+            Advice(
                 "hint: run {} to lift the CPU limit", ("config", "set", "autoscale.host_cpu_max=0")
             )
         )

@@ -6,12 +6,11 @@ from typing import Annotated
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path, complete_from
 from kvctl.cli.registration import command, validates
-from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.transfer.backup import overlapping_read_quorum, require_no_backup, write_backup
+from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.client_messages import FailureCause
@@ -57,9 +56,9 @@ def backup(
                 client, cluster.name, directory, r=r, complete=complete, on_key=progress.advance
             )
         except UnavailableError as error:
-            if has_cause(error, FailureCause.SCAN_INCOMPLETE):
+            if error.cause == FailureCause.SCAN_INCOMPLETE:
                 lower = f"add `-r {r}` to back up without those writes"
-                error.hint = JoinedHints(error._advice, lower, separator=", or ")
+                error.advice = Advice.join(error.advice, lower, separator=", or ")
             raise
     counts = (document.keys, document.siblings, document.bytes)
     row = (str(directory), *map(run.out.format_count, counts))
@@ -71,5 +70,5 @@ def _validate(run: Invocation) -> None:
     if "-" in run.raw_values("directory"):
         raise InvalidRequestError(
             "a backup is a directory, so it cannot be written to standard output",
-            hint=Remedy("run {} to print all records, or specify a directory", ("dump",)),
+            hint=Advice("run {} to print all records, or specify a directory", ("dump",)),
         )

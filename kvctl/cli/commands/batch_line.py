@@ -21,8 +21,8 @@ from kvctl.cli.parameters import AFTER_OPTIONS, RawValues
 from kvctl.cli.parsing import Command, wants_json
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.text.command_hints import Remedy
 from kvctl.text.shell_script import ScriptCommand
+from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
@@ -148,11 +148,11 @@ def _find_line_command(words: Sequence[str], given: RawValues) -> tuple[Command 
     except UnknownCommandError as error:
         path = error.path.lower()
         if path in ("quit", "exit"):
-            error.hint = "a batch ends with its input; on a terminal, press Ctrl-D"
+            error.advice = "a batch ends with its input; on a terminal, press Ctrl-D"
         elif path.partition(" ")[0] not in FOREIGN_COMMANDS:
             # A typo seldom changes the first letter, and Redis's `hdel` must not suggest `del`.
             similar = [command for command in ALLOWED_COMMANDS if command[0] == path[:1]]
-            error.hint = did_you_mean(path, similar) or _COMMANDS_HINT
+            error.advice = did_you_mean(path, similar) or _COMMANDS_HINT
         raise
 
 
@@ -168,7 +168,7 @@ def _check_syntax(line: ScriptCommand) -> None:
     if "\0" in "".join(line.words):
         raise InvalidRequestError(
             "a command cannot contain a NUL byte",
-            hint=Remedy("save the commands as UTF-8, and use {} for binary values", ("load",)),
+            hint=Advice("save the commands as UTF-8, and use {} for binary values", ("load",)),
         )
 
 

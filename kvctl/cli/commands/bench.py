@@ -24,10 +24,10 @@ from kvctl.errors import ExitCode
 from kvctl.health.availability import format_share
 from kvctl.schemas.reports import BenchInterval
 from kvctl.terminal.output import Output, OutputFormat, Table
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S
+from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import majority, quorum_size
 from kvctl_node.errors import InvalidRequestError
 
@@ -312,15 +312,15 @@ def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
     """Return the exit code, which depends only on the measurement, or raise its interrupt."""
     cleanup = run.suggest("bench", options=["--cleanup", "--run-id", f"{report.run_id:x}"])
     if report.interrupted:
-        keys_left = Remedy(
+        keys_left = Advice(
             "the benchmark keys are still in the store; run {} to delete them", cleanup
         )
-        run.out.note(JoinedHints("interrupted", keys_left))
+        run.out.note(Advice.join("interrupted", keys_left))
         raise KeyboardInterrupt
     if report.cleanup_error is not None:
         run.out.warn(
             f"benchmark keys may still be in the store: {report.cleanup_error}",
-            hint=Remedy("when the store has recovered, run {} to delete them", cleanup),
+            hint=Advice("when the store has recovered, run {} to delete them", cleanup),
         )
     if report.removed:
         run.out.note_if_table(_cleanup_message(report.removed))

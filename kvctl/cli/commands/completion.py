@@ -19,7 +19,7 @@ from kvctl.cli.parsing import Command, group_parameters
 from kvctl.cli.registration import command, load_commands
 from kvctl.cli.registry import COMMANDS
 from kvctl.errors import ExitCode, OutputError
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 Shell = Literal["bash", "zsh", "fish"]
@@ -109,7 +109,7 @@ def install(run: Invocation, shell: ShellArgument = None) -> None:
     except RuntimeError as error:
         raise InvalidRequestError(
             "cannot install shell completion: the current user has no home directory",
-            hint=Remedy("run {} to print the script instead", ("completion", "show", shell_name)),
+            hint=Advice("run {} to print the script instead", ("completion", "show", shell_name)),
         ) from error
     if shell_name == "fish":
         home = Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config")

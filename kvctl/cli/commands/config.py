@@ -50,11 +50,12 @@ from kvctl.health.quorum_summary import describe_configured_sizes
 from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.command_hints import JoinedHints, Remedy, quote_prefixes
+from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import join_with_and, split_list
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import describe_waits, ignored_quorums_note, slow_write_notes
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.dc_defaults import overlap_warnings
@@ -108,7 +109,7 @@ def check(
     try:
         config = _check_as_up_would(run, read_config_file(file))
     except (ConfigError, ContradictionError) as error:
-        raise CheckFailedError(error.message, hint=error._advice) from error
+        raise CheckFailedError(error.message, hint=error.advice) from error
     for warning in overlap_warnings(config):
         run.out.warn(warning)
     quorum = config.quorum
@@ -220,7 +221,7 @@ def _unknown_setting_error(name: str, known: Sequence[str]) -> InvalidRequestErr
     default_hint = (
         listing
         if len(known) <= _HINT_SETTINGS_MAX
-        else Remedy("run {} to list the settings", ("config", "show"))
+        else Advice("run {} to list the settings", ("config", "show"))
     )
     hint = equivalent_hint(f"{name}=") or did_you_mean(name, known) or default_hint
     return InvalidRequestError(f"unknown setting {name!r}", hint=hint)
@@ -325,8 +326,8 @@ def edit(run: Invocation) -> ExitCode:
             shutil.rmtree(folder)
             raise
         saved = f"your edits are saved in {path}"
-        error.hint = (
-            JoinedHints(error._advice, f"({saved})", separator=" ") if error.hint else saved
+        error.advice = (
+            Advice.join(error.advice, f"({saved})", separator=" ") if error.hint else saved
         )
         raise
     shutil.rmtree(folder)
@@ -381,12 +382,12 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
         run.out.note(f"{name} changed from {setting_values(before)[name]} to {value}{when}")
     if needs_start:
         run.out.note(
-            Remedy("hint: run {} to apply the change now", ("restart", "--all", "--rolling"))
+            Advice("hint: run {} to apply the change now", ("restart", "--all", "--rolling"))
         )
     if change.unconfirmed:
         run.out.warn(
             f"{', '.join(change.unconfirmed)} did not confirm the new settings",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to apply them; nodes load the saved settings at startup",
                 ("restart", *change.unconfirmed),
             ),
@@ -399,7 +400,7 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
             "miss earlier writes until the replicas converge"
         )
         run.out.note(
-            Remedy("hint: run {} to wait until the replicas have converged", ("wait", "converged"))
+            Advice("hint: run {} to wait until the replicas have converged", ("wait", "converged"))
         )
     sets_quorum = any(name.startswith("quorum.") for name in settings)
     if sets_quorum:
@@ -427,7 +428,7 @@ def _apply_to_server(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
     run.out.action_result(change, Table(("SETTING", "VALUE"), rows))
     if change.at_start and run.engine.running_nodes():
         run.out.note("the change takes effect when each node restarts")
-        run.out.note(Remedy("hint: run {} to apply it now", ("restart", "--all")))
+        run.out.note(Advice("hint: run {} to apply it now", ("restart", "--all")))
     return ExitCode.DONE
 
 
@@ -511,7 +512,7 @@ def _reject_unexplained(run: Invocation, settings: Sequence[str]) -> None:
         if any(section + name in setting_values(config) for section in _IMPLIED_SECTIONS):
             raise InvalidRequestError(
                 f"`config explain` covers only {join_with_and(list(EXPLAINED))}, not {name!r}",
-                hint=Remedy(
+                hint=Advice(
                     "run {} for its meaning, or {} for its value",
                     ("help", "settings"),
                     ("config", "get", name),

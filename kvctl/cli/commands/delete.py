@@ -25,8 +25,8 @@ from kvctl.cli.stdin_arguments import reject_dash
 from kvctl.cli.suggestions import usage_hint
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.text.command_hints import Remedy
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient, PutResult
@@ -129,7 +129,7 @@ def _validate_selection(
                 hint = "put `--prefix -- PREFIX` last, after all other options"
             elif key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
                 options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
-                hint = Remedy("run {} to match keys by prefix", run.suggest("del", options=options))
+                hint = Advice("run {} to match keys by prefix", run.suggest("del", options=options))
             raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
     elif key is None:
         raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
@@ -199,5 +199,5 @@ def _show_delete(
         run.out.note_if_table(f"key '{result.text}' not found; nothing to delete")
         if result.text in run.engine.config.names:  # `kvctl rm n5` may have meant the node.
             run.out.note(
-                Remedy("hint: run {} to remove the node of that name", ("node", "rm", result.text))
+                Advice("hint: run {} to remove the node of that name", ("node", "rm", result.text))
             )

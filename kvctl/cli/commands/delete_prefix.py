@@ -15,10 +15,11 @@ from kvctl.engine.capabilities import Capability
 from kvctl.schemas.data import DeletePrefixDocument
 from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, context_for_delete, delete_keys
+from kvctl_node.advice import Advice
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ def delete_prefix(
     backpressure = backpressure_for(run, client, options["w"])
     deletion = PrefixDeletion(client, options, backpressure, has_contexts=has_contexts)
     scan = command_arguments("scan", [fsdecode(prefix)], ["--keys-only"])
-    hint = Remedy("run {} to list the remaining keys, or repeat this command to delete them", scan)
+    hint = Advice("run {} to list the remaining keys, or repeat this command to delete them", scan)
     try:
         with Progress("deleted", enabled=not run.out.quiet, unit="key") as progress:
             pages = pages_of(client.scan(prefix, keys_only=True, via=options["via"]))

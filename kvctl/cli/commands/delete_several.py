@@ -10,9 +10,10 @@ from kvctl.engine.node_selectors import check_names
 from kvctl.schemas.data import DeleteKeysDocument
 from kvctl.terminal.output import escape_line
 from kvctl.terminal.streams import print_error
-from kvctl.text.command_hints import JoinedHints, Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, delete_keys
+from kvctl_node.advice import Advice
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
 
 _SINGLE_KEY_OPTIONS = ("context", "if_revision", "if_value", "explain", "trace")
 _OTHER_COMMANDS = {
-    **dict.fromkeys(("node", "nodes"), Remedy("use {} to remove a node", ("node", "rm"))),
-    "cluster": Remedy("run {} to delete a cluster", ("-c", "NAME", "down", "--purge")),
+    **dict.fromkeys(("node", "nodes"), Advice("use {} to remove a node", ("node", "rm"))),
+    "cluster": Advice("run {} to delete a cluster", ("-c", "NAME", "down", "--purge")),
 }
 """The hint for each first argument that shows that the user is not deleting keys."""
 _OPTION_NAMES = {
@@ -38,7 +39,7 @@ def check_arguments(run: Invocation) -> None:
         if run.raw_values(name):
             raise InvalidRequestError(
                 f"--{name.replace('_', '-')} cannot be used with several keys",
-                hint=Remedy("use a separate `del` for each key, for example in {}", ("batch",)),
+                hint=Advice("use a separate `del` for each key, for example in {}", ("batch",)),
             )
     words = run.words_before_separator("key", "other_keys")
     for position, word in enumerate(words):
@@ -46,7 +47,7 @@ def check_arguments(run: Invocation) -> None:
         if hint := hints.get(word.lower()):
             raise InvalidRequestError(
                 f"ambiguous argument {word!r}",
-                hint=JoinedHints(hint, "put `--` before the keys", separator=", or "),
+                hint=Advice.join(hint, "put `--` before the keys", separator=", or "),
             )
 
 
@@ -67,7 +68,7 @@ def delete_several(
     words = run.words_before_separator("key", "other_keys")
     if words and all(word in nodes for word in words):
         remove = command_arguments("node rm", words)
-        run.out.note(Remedy("hint: run {} to remove the nodes of those names", remove))
+        run.out.note(Advice("hint: run {} to remove the nodes of those names", remove))
 
 
 def _check_keys(client: KeyValueClient, keys: Sequence[bytes]) -> None:
@@ -130,7 +131,7 @@ def _report(run: Invocation, keys: Sequence[bytes], errors: dict[bytes, StoreErr
         summary += f"; the outcome is unknown for {len(unknown):,}"
     raise IndeterminateError(
         f"{summary} (first error: {error.message})",
-        hint=Remedy(
+        hint=Advice(
             "run {} to check the nodes, and repeat the command for the listed keys", ("status",)
         ),
     ) from error

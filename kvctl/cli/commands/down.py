@@ -6,8 +6,8 @@ from kvctl.cli.confirm import require_name_if_ephemeral, require_named_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 
 
 @command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
@@ -41,7 +41,7 @@ def down(
         run.out.note(f"stopped and deleted cluster {report.cluster!r}")
     elif report.stopped or report.killed:
         run.out.note(
-            Remedy(
+            Advice(
                 "stopped cluster {cluster!r}; run {} to start it again",
                 ("up",),
                 cluster=report.cluster,

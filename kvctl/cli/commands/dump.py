@@ -16,13 +16,13 @@ from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import Remedy, command_line
-from kvctl.text.escaping import shell_join
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import is_store_url, printable_url
 from kvctl.transfer.formats import csv_dump
 from kvctl.transfer.formats.jsonl import record_document
+from kvctl_node.advice import Advice, command_line
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join
 
 if TYPE_CHECKING:
     from kvctl.extensions.targets.client_adapter import StoreClient
@@ -142,7 +142,7 @@ def _reject_mistaken_prefix(run: Invocation, prefix: bytes) -> None:
         command = run.suggest("dump", *filter(None, [text.partition("*")[0]]))
         raise InvalidRequestError(
             f"no key has the prefix '{text}', in which * is not a wildcard",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to export every key that starts with the text before it, or put `--` "
                 "before the prefix if you mean the character",
                 command,

@@ -12,7 +12,7 @@ from kvctl.cli.parsing import extract_options
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.gateway.gateway_types import HTTP_VARIABLES
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -54,7 +54,7 @@ def execute(
         os.execvpe(words[0], words, environment)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else str(error)
-        hint = Remedy(
+        hint = Advice(
             "omit the node name: {} runs a command on this machine, not on a node",
             ("exec", "--", "CMD"),
         )

@@ -26,9 +26,9 @@ from kvctl.engine.node_selectors import assume_nodes, expand_selectors, node_gro
 from kvctl.engine.reports import DEAD, STOPPED
 from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import split_list, summarize_list
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS
 
 _PROCESS_STATE_TIMEOUT_S = 0.1
@@ -128,7 +128,7 @@ def isolate(
 def _note_detection_delay(run: Invocation) -> None:
     if not run.out.is_json:
         run.out.note(
-            Remedy(
+            Advice(
                 "hint: run {} before writing, to avoid a timeout (exit code 4)", ("wait", "noticed")
             )
         )
@@ -377,10 +377,10 @@ def heal(
         healed = run.engine.heal(fault)
     except InvalidRequestError as error:
         if fault in ("all", *run.engine.config.names):
-            hint = Remedy(
+            hint = Advice(
                 "run {} to remove all faults, or {} to list their IDs", ("heal",), ("faults",)
             )
-            error.hint = _revival_hint(run.engine, fault) or hint
+            error.advice = _revival_hint(run.engine, fault) or hint
         raise
     document = HealedDocument(healed.faults, healed.later)
     table = Table.from_items(healed, _healed_columns(run.engine.config.names))
@@ -391,7 +391,7 @@ def heal(
         run.out.warn(
             f"no response from {summarize_list(healed.later)}; "
             "the heal will take effect when the node resumes",
-            hint=Remedy("run {} to check the state of each node", ("status",)),
+            hint=Advice("run {} to check the state of each node", ("status",)),
         )
     if not (fault or run.out.quiet) and (revival := _revival_hint(run.engine)):
         run.out.note(f"hint: {revival}")
@@ -413,7 +413,7 @@ def _revival_hint(engine: Engine, node: str = "") -> Hint:
         return ""
     nodes = engine.status(timeout_s=_PROCESS_STATE_TIMEOUT_S).nodes
     if all(row.state in (DEAD, STOPPED) for row in nodes):
-        return Remedy("no node is running; run {} to start the cluster", ("up",))
+        return Advice("no node is running; run {} to start the cluster", ("up",))
     commands = revival_commands({row.id: row.state for row in nodes if node in ("", row.id)})
     wording = "`heal` does not bring nodes back; run " + " and ".join("{}" for _ in commands)
-    return Remedy(wording, *commands) if commands else ""
+    return Advice(wording, *commands) if commands else ""

@@ -22,7 +22,7 @@ from kvctl.gateway.settings import HOST, GatewaySettings, TransactionMode
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import GatewayDocument, GatewayState
 from kvctl.terminal.output import Document, OutputFormat, Table
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 
 GatewayName = Literal["redis", "http"]
 AllowStale = Annotated[
@@ -138,7 +138,7 @@ def explain_secret(run: Invocation, kind: GatewayKind[Any]) -> None:
     if settings and settings.auth and not _admits_owner(kind, settings):
         path = kind.secret_file(settings) or kind.generated_secret_path(directory)
         run.out.note_if_table(
-            Remedy(
+            Advice(
                 "clients must send the {secret_name} in {path}; {} passes it on",
                 ("exec",),
                 secret_name=kind.secret_name,

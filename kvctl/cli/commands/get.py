@@ -34,9 +34,10 @@ from kvctl.cli.suggestions import equivalent_hint, hint_for_pattern
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.terminal.output import OutputFormat, escape_line
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.durations import format_duration
-from kvctl_node.errors import Hint, InvalidRequestError, StoreError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
@@ -214,7 +215,7 @@ def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool, newline:
         # Skip the hint for scripts, which often just probe for a key.
         if not hint and is_table and Capability.KEY_HISTORY in run.engine.capabilities:
             why_command = command_arguments("why", [result.text])
-            hint = Remedy("run {} to see whether the key was ever written or deleted", why_command)
+            hint = Advice("run {} to see whether the key was ever written or deleted", why_command)
         return run.report_error(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))
     if len(result.siblings) > 1:
         if is_table:

@@ -21,9 +21,9 @@ from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import read_events
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names, summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.protocol.events import MemberAlive, MemberDown, MemberSuspected, NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
@@ -113,7 +113,7 @@ def gossip(
     can_explain = Capability.EXPLAIN in run.engine.capabilities
     if can_explain and not explain and group_suspicions(document):
         run.out.note_if_table(
-            Remedy("hint: run {} to see why a node is suspect or down", ("gossip", "--explain"))
+            Advice("hint: run {} to see why a node is suspect or down", ("gossip", "--explain"))
         )
 
 

@@ -10,7 +10,7 @@ from kvctl.cli.render.hint_queues import by_reason, show_hints
 from kvctl.cluster.hint_states import REMEDIES
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.text.command_hints import JoinedHints
+from kvctl_node.advice import Advice
 
 
 @command("handoff", needs=Capability.HINT_CONTROL, ignore_broken_pipe=True)
@@ -43,5 +43,5 @@ def handoff(
             for reason, rows in by_reason(remaining.queues).items()
         )
         remedies = dict.fromkeys(REMEDIES[queue.state] for queue in remaining.queues)
-        run.out.warn(f"undelivered hints: {summary}", hint=JoinedHints(*remedies))
+        run.out.warn(f"undelivered hints: {summary}", hint=Advice.join(*remedies))
     return ExitCode.NO if remaining.queues or remaining.silent else ExitCode.DONE

@@ -11,8 +11,8 @@ from kvctl.cluster.hint_states import HintState
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.replication import HintFilesDocument, HintsDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 
 
 @command("hints", needs=Capability.HINTS, ignore_broken_pipe=True)
@@ -55,7 +55,7 @@ def hints(
         if missed := [name for name in document.silent if name in run.engine.running_pids()]:
             run.out.warn(
                 f"skipped {', '.join(missed)}: no response",
-                hint=Remedy("run {} to see why", ("status",)),
+                hint=Advice("run {} to see why", ("status",)),
             )
             return ExitCode.NO
         paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
@@ -68,7 +68,7 @@ def hints(
         if document.queues:
             holder = document.queues[0].holder
             run.out.note_if_table(
-                Remedy(
+                Advice(
                     "run {} to list {holder}'s records and their hints",
                     ("inspect", "--node", holder),
                     holder=holder,

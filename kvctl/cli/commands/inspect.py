@@ -22,9 +22,9 @@ from kvctl.engine.key_copies import stored_versions
 from kvctl.errors import ExitCode
 from kvctl.schemas.copies import NodeRecordDocument
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
-from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.width import cell_width
+from kvctl_node.advice import Advice
 from kvctl_node.causality.dvvset import StoredObject, decode_objects
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.inspect_messages import RecordsAnswer
@@ -80,7 +80,7 @@ def _validate(key: bytes | None, node: str | None, prefix: bytes) -> None:
         return
     raise InvalidRequestError(
         "missing KEY or --node" if key is None else "KEY cannot be used with --node or --prefix",
-        hint=Remedy(
+        hint=Advice(
             "run {} to compare all nodes, or {} to list the records of one",
             ("inspect", "KEY"),
             ("inspect", "--node", "NODE", "--prefix", "PREFIX"),
@@ -111,7 +111,7 @@ def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
         return ExitCode.DONE
     if (name := document.key) in copies.node_names:
         out.note(
-            Remedy(
+            Advice(
                 "hint: {name} is a node; run {} to list its records",
                 ("inspect", "--node", name),
                 name=name,

@@ -21,9 +21,9 @@ from kvctl.engine.node_selectors import select_nodes
 from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
 from kvctl.paths import cluster_directory
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 Nodes = Annotated[
@@ -217,7 +217,7 @@ def wipe(
             "a wiped node does not count toward read quorums until it is rebuilt from the other "
             "replicas"
         )
-        run.out.note_if_table(Remedy("hint: run {} to wait for the rebuild", ("wait", "converged")))
+        run.out.note_if_table(Advice("hint: run {} to wait for the rebuild", ("wait", "converged")))
     return ExitCode.DONE
 
 

@@ -27,7 +27,6 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import has_stdin, open_stdin
-from kvctl.text.command_hints import Remedy
 from kvctl.transfer.formats.format_detection import read_entries
 from kvctl.transfer.formats.input_stream import GZIP_SIGNATURE, read_chunks
 from kvctl.transfer.formats.reader_types import InputEntry
@@ -35,7 +34,8 @@ from kvctl.transfer.writes.backpressure import bulk_in_flight
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.token_sort import in_ring_order
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient
@@ -216,7 +216,7 @@ def _open_input(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
     except OSError as error:
         hint: Hint = ""
         if isinstance(error, IsADirectoryError):
-            hint = Remedy(
+            hint = Advice(
                 "specify a file, or run {} if the directory is a backup", ("restore", "DIR")
             )
         raise InvalidRequestError(f"cannot read {file}: {error.strerror}", hint) from error

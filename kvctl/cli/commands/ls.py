@@ -6,7 +6,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cluster.home import Home
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 
 
 @command("ls")
@@ -23,7 +23,7 @@ def ls(run: Invocation) -> None:
     }
     run.out.result({"clusters": clusters}, Table.from_items(clusters, columns), clusters)
     if not clusters:
-        run.out.note_if_table(Remedy("no clusters found; run {} to create one", ("up",)))
+        run.out.note_if_table(Advice("no clusters found; run {} to create one", ("up",)))
 
 
 def _format_timestamp(at_ms: int) -> str:

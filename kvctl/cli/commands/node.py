@@ -30,8 +30,8 @@ from kvctl.errors import AlreadyRunningError, ExitCode, NameTakenError
 from kvctl.schemas.cluster import ChangesDocument, PlanDocument
 from kvctl.terminal.output import Document, OutputFormat, Table
 from kvctl.terminal.progress import delayed_progress
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import PlanAnswer
@@ -181,7 +181,7 @@ def _reject_count_as_name(run: Invocation, names: Names) -> None:
         add = run.suggest("node add", options=["--count", names[0]])
         raise InvalidRequestError(
             f"invalid node name {names[0]!r}",
-            hint=Remedy("run {} to add that many nodes", add),
+            hint=Advice("run {} to add that many nodes", add),
         )
 
 
@@ -340,7 +340,7 @@ def _start_change(
             plan = members.begin(change, version=options.commit, timeout_s=run.wait_timeout_s)
         except KeyboardInterrupt:
             run.out.note(
-                Remedy(
+                Advice(
                     "interrupted; run {} to see whether the change has started", ("node", "changes")
                 )
             )

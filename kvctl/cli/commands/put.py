@@ -25,14 +25,14 @@ from kvctl.cli.registration import command, validates
 from kvctl.cli.render.siblings import let_key_decide, run_write, show_put
 from kvctl.cli.stdin_arguments import read_value
 from kvctl.engine.capabilities import Capability
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import PutResult
 
 
-_HINT_NO_VALUE = Remedy(
+_HINT_NO_VALUE = Advice(
     "use {}, or {} to read from a file or pipe", ("put", "KEY", "VALUE"), ("put", "KEY", "-")
 )
 _HINT_NO_VALUE_IN_BATCH = "use `put KEY VALUE`, and quote a value that starts with #"

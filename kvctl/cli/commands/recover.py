@@ -20,9 +20,9 @@ from kvctl.errors import ExitCode
 from kvctl.schemas.storage import LostFoundEntry, RecoverDocument, RecoveredKey
 from kvctl.terminal.output import Columns, Table, escape_line
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import Hint, InvalidRequestError, UnavailableError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.disk.durable_file import create_private
 from kvctl_node.storage.lost_found import Entry, LostFound
@@ -126,7 +126,7 @@ def _skipped_lines(results: Sequence[Result]) -> list[bytes]:
 def _warn_of_entries(run: Invocation, entries: Sequence[Entry]) -> None:
     for entry in entries:
         if entry.note.is_problem:
-            hint = next_step(entry, entries, "kvctl", is_running=True)
+            hint = next_step(entry, entries, is_running=True)
             run.out.warn(f"{entry.note.summary} ({entry.note.reason})", hint=hint)
 
 
@@ -237,13 +237,13 @@ def _warn_of_problems(
         hint: Hint = (
             ""
             if errors
-            else Remedy("start all nodes, run {}, and try again", ("wait", "converged"))
+            else Advice("start all nodes, run {}, and try again", ("wait", "converged"))
         )
         problems.append((f"could not recover {pluralize(len(failed), 'key')}: {failed[0]}", hint))
     for path, error in errors.items():
         hint = "make the entry readable, or move it out of lost+found, and try again"
         if isinstance(error, UnavailableError):
-            hint = error._advice
+            hint = error.advice
         problems.append((f"cannot check all of {path}: {error}", hint))
     for message, hint in problems:
         run.out.warn(message, hint=hint)

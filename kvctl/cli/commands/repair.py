@@ -23,7 +23,7 @@ from kvctl.errors import ExitCode
 from kvctl.schemas.replication import RangeComparison, RepairDocument
 from kvctl.terminal.output import OutputFormat, format_row
 from kvctl.terminal.progress import delayed_progress
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config.sections import RepairConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -100,7 +100,7 @@ def _reject_hold_or_release(run: Invocation, nodes: Names) -> None:
     interval_ms = 0 if nodes[0] == "hold" else RepairConfig().compare_interval_ms
     raise InvalidRequestError(
         f"unknown node {nodes[0]!r}",
-        hint=Remedy(
+        hint=Advice(
             "to turn background repair {state}, run {}, and then {}",
             ("config", "set", f"repair.compare_interval_ms={interval_ms}"),
             ("restart", "--all", "--rolling"),

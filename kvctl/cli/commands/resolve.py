@@ -27,8 +27,9 @@ from kvctl.client.observing import KeyReader, observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 _ONE_KEY_HINT = "resolve one key at a time, as with `xargs -n 1`"
@@ -130,7 +131,7 @@ def _report_no_conflict(run: Invocation, current: GetResult, value: bytes | None
     if value is not None and value != current.siblings[0].value:
         raise NoConflictError(
             f"key '{current.text}' has no siblings, and holds another value; nothing was written",
-            hint=Remedy("use {} to overwrite it", ("put",)),
+            hint=Advice("use {} to overwrite it", ("put",)),
         )
     if run.out.is_json:
         run.out.json_line(current.to_json())
@@ -146,7 +147,7 @@ def _reject_ambiguous_value(current: GetResult, text: str) -> None:
         effect = "keep that tombstone and delete the key" if is_tombstone else "keep that version"
         raise InvalidRequestError(
             f"{text!r} looks like a version rather than a value",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to {effect}, or use --value to store the text", keep, effect=effect
             ),
         )
@@ -170,7 +171,7 @@ def _reject_second_key(
         store = command_arguments("resolve", [current.text], [f"--value={other.text}"])
         raise InvalidRequestError(
             f"'{other.text}' is another key with siblings, but `resolve` takes only one key",
-            hint=Remedy(_ONE_KEY_HINT + ", or run {} to store that text", store),
+            hint=Advice(_ONE_KEY_HINT + ", or run {} to store that text", store),
         )
 
 

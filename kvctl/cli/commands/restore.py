@@ -17,11 +17,11 @@ from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import Remedy
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, read_manifest
 from kvctl.transfer.restore import Restorer
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.permissions import is_missing
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.errors import InvalidRequestError
 
 _ARCHIVE_NAME = r"(?i).*\.(zip|7z|tgz|tar(\.\w+)?)"
 _GC_OBJECTS = 50_000
@@ -96,10 +96,10 @@ def _collecting_rarely() -> Iterator[None]:
 def _check_backup_path(run: Invocation, directory: Path) -> None:
     """Raise `InvalidRequestError` if the path is not a directory, or is one level too high."""
     load = run.suggest("load", str(directory))
-    hint: Hint = Remedy("specify a backup directory, or run {} to import a file of records", load)
+    hint: Hint = Advice("specify a backup directory, or run {} to import a file of records", load)
     if directory.name in (RECORDS_FILE, MANIFEST_FILE):
         restore_command = run.suggest("restore", str(directory.parent))
-        hint = Remedy("run {} to restore the backup that contains this file", restore_command)
+        hint = Advice("run {} to restore the backup that contains this file", restore_command)
     elif re.fullmatch(_ARCHIVE_NAME, directory.name):
         hint = f"extract the archive, then restore the directory that contains {MANIFEST_FILE}"
     if is_missing(directory):
@@ -107,7 +107,7 @@ def _check_backup_path(run: Invocation, directory: Path) -> None:
             raise InvalidRequestError("a backup cannot be read from standard input", hint=hint)
         raise InvalidRequestError(
             f"{directory} does not exist",
-            hint=Remedy("specify a directory that {} created", ("backup",)),
+            hint=Advice("specify a directory that {} created", ("backup",)),
         )
     check_directory_path(directory, hint)
     if not is_missing(directory / MANIFEST_FILE):
@@ -116,5 +116,5 @@ def _check_backup_path(run: Invocation, directory: Path) -> None:
         command = run.suggest("restore", str(inner[0]))
         raise InvalidRequestError(
             f"{directory} does not contain a complete backup: {MANIFEST_FILE} is missing",
-            hint=Remedy("specify the subdirectory that has one, as in {}", command),
+            hint=Advice("specify the subdirectory that has one, as in {}", command),
         )

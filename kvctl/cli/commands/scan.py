@@ -13,8 +13,8 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.schemas.data import CountDocument
 from kvctl.terminal.output import Output, escape_line
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 _CONFLICT_WARNINGS_MAX = 10
@@ -93,7 +93,7 @@ def scan(
         operands = [prefix.decode(errors="surrogateescape")] if prefix else []
         raise ConflictError(
             f"{keys} conflicting versions{'' if gaps else '; the scan is otherwise complete'}",
-            hint=Remedy("run {} to list the versions", run.suggest("conflicts", *operands)),
+            hint=Advice("run {} to list the versions", run.suggest("conflicts", *operands)),
         )
     return ExitCode.NO if listing.skipped else ExitCode.DONE
 

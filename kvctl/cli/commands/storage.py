@@ -10,8 +10,8 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.storage import StorageDocument
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 
 _FLUSH_COLUMNS: Columns = {
     "NODE": "node",
@@ -92,7 +92,7 @@ def salvage(
         run.out.warn(
             f"also moved {pluralize(count, 'older record')} to lost+found, which the discarded "
             "records may have replaced",
-            hint=Remedy("run {} to get them back", ("recover",)),
+            hint=Advice("run {} to get them back", ("recover",)),
         )
     return _show(run, document, _SALVAGE_COLUMNS)
 
@@ -103,6 +103,6 @@ def _show(run: Invocation, document: StorageDocument, columns: Columns) -> ExitC
         return ExitCode.DONE
     run.out.warn(
         f"skipped {', '.join(document.silent)}: no response",
-        hint=Remedy("run {} to see why", ("status",)),
+        hint=Advice("run {} to see why", ("status",)),
     )
     return ExitCode.NO

@@ -49,10 +49,10 @@ from kvctl.paths import DEFAULT_CLUSTER, cluster_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal
 from kvctl.schemas.cluster import UpDocument
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import slow_write_notes
+from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.config.dc_defaults import overlap_warnings
 
@@ -266,7 +266,7 @@ def up(
 
 def _announce_inferred(run: Invocation, name: str) -> None:
     run.out.note(
-        Remedy(
+        Advice(
             "selected the existing cluster {name!r} because it is the only one; run {} to "
             "create a new cluster",
             ("up", "-c", DEFAULT_CLUSTER),
@@ -302,8 +302,8 @@ def _report_running_nodes(run: Invocation) -> Iterator[None]:
         with suppress(ClusterNotFoundError):  # The cluster may not have been created.
             if running := len(run.engine.running_nodes() or ()):
                 nodes = pluralize(running, "node is", "nodes are")
-                note = Remedy(nodes + " still running, and {} stops the cluster", ("down",))
-                error.hint = JoinedHints(error._advice, note)
+                note = Advice(nodes + " still running, and {} stops the cluster", ("down",))
+                error.advice = Advice.join(error.advice, note)
         raise
 
 

@@ -21,16 +21,15 @@ from kvctl.cli.parsing import extract_options
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import KeyNotFoundError, show_put
 from kvctl.client import GetResult, PutResult
-from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.processes.filter_job import run_filter
 from kvctl.processes.update_lock import hold_update_lock
 from kvctl.terminal.stderr_relay import StderrRelay, can_inherit_stderr
-from kvctl.text.command_hints import JoinedHints, Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.errors import (
     ConditionFailedError,
-    Hint,
     IndeterminateError,
     InvalidRequestError,
     UnavailableError,
@@ -85,7 +84,7 @@ def _split_key_and_program(
         given.pop("cluster", None)  # The hint must not repeat the `-c` of `jq -c`.
         raise InvalidRequestError(
             f"missing -- before {keys[1]!r}" if keys else "missing argument KEY before --",
-            hint=Remedy(
+            hint=Advice(
                 "use {} to pass the value through a command, or {} to replace it",
                 ("update", "KEY", "--", "COMMAND"),
                 ("put", "KEY", "VALUE"),
@@ -161,8 +160,8 @@ def update(
         except UnavailableError as error:
             is_tunable = not (at.level or key.decode().startswith(tuple(config.linearizable)))
             is_lowest = {r, w} <= {1, "one"}
-            if via and is_tunable and not is_lowest and has_cause(error, FailureCause.NO_QUORUM):
-                error.hint = JoinedHints(error._advice, _SINGLE_REPLICA_HINT)
+            if via and is_tunable and not is_lowest and error.cause == FailureCause.NO_QUORUM:
+                error.advice = Advice.join(error.advice, _SINGLE_REPLICA_HINT)
             raise
     show_put(run, result, "updated", siblings_hint=_siblings_hint(result.text))
 
@@ -192,14 +191,14 @@ def run_update_command(
     if not done.stdout:
         raise EmptyOutputError(
             f"{words[0]!r} printed no value; nothing was written",
-            hint=Remedy("use {} if you intend to store an empty value", ("put", "KEY", "")),
+            hint=Advice("use {} if you intend to store an empty value", ("put", "KEY", "")),
         )
     return done.stdout
 
 
 def _siblings_hint(key: str) -> Hint:
     merge = command_arguments("resolve", [key], ["--merge", "CMD"])
-    return Remedy(
+    return Advice(
         "run {} to merge them; to order all writes of a key, make it linearizable (see {})",
         merge,
         ("help", "data-types"),
@@ -216,7 +215,7 @@ def _retry_conflicts(
         try:
             return replace(current)
         except IndeterminateError as error:
-            error.hint = "read the key first, because repeating the update can apply it twice"
+            error.advice = "read the key first, because repeating the update can apply it twice"
             raise
         except ConditionFailedError as error:
             if attempts == ATTEMPTS_MAX:
@@ -224,7 +223,7 @@ def _retry_conflicts(
                     f"key '{current.text}' changed during each of {attempts} attempts; nothing "
                     "was written"
                 )
-                error.hint = "try again when the key is less busy, or use a faster command"
+                error.advice = "try again when the key is less busy, or use a faster command"
                 raise
         time.sleep(random.uniform(0, min(_BACKOFF_MAX_S, _BACKOFF_MIN_S * 2**attempts)))
         expires_ms, current = current.expires_ms, read()
@@ -235,9 +234,9 @@ def _retry_conflicts(
 def _input_value(current: GetResult, default: bytes | None) -> bytes:
     """Return the command's input, or raise an error unless there is exactly one plain value."""
     if current.type in ("counter", "set"):
-        hint = Remedy("use {} to change it", ("incr",))
+        hint = Advice("use {} to change it", ("incr",))
         if current.type == "set":
-            hint = Remedy("use {} or `set rm` to change it", ("set", "add"))
+            hint = Advice("use {} or `set rm` to change it", ("set", "add"))
         raise WrongTypeError(
             f"key '{current.text}' holds a {current.type}, not a plain value", hint=hint
         )
@@ -276,5 +275,5 @@ def _require_unexpired(expires_ms: int, latest: GetResult) -> None:
         raise KeyExpiredError(
             f"the value that was read from key '{latest.text}' has since expired or been deleted; "
             "nothing was written",
-            hint=Remedy("run {} to see the write history", command_arguments("why", [latest.text])),
+            hint=Advice("run {} to see the write history", command_arguments("why", [latest.text])),
         )

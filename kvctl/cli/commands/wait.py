@@ -12,8 +12,8 @@ from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import ClusterNotFoundError, WrongEngineError
 from kvctl.processes.polling import poll
 from kvctl.schemas.cluster import WaitDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
+from kvctl_node.advice import Advice
 
 _CREATION_POLL_S = 0.05
 _CONDITIONS = ("ready", "converged", "hints=0", "noticed")
@@ -81,7 +81,7 @@ def _wait_for_cluster(run: Invocation, condition: list[str]) -> float:
             return time.monotonic() - started_s
     raise ClusterNotFoundError(
         f"cluster {name!r} was not created within {format_duration(run.wait_timeout_s)}",
-        hint=Remedy("run {} to create it, or {} to list clusters", ("up",), ("ls",)),
+        hint=Advice("run {} to create it, or {} to list clusters", ("up",), ("ls",)),
     )
 
 

@@ -34,8 +34,8 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import HomeError, MissedChangesError, WaitTimeoutError
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import sleep_while_stdout_open
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.events import KeyWritten, WritesSkipped
 
@@ -141,7 +141,7 @@ def _validate(prefix: bytes, exact: bool, initial: bool, after: str | None) -> N
         )
     if exact and not prefix:
         raise InvalidRequestError(
-            "--exact requires a key", hint=Remedy("use {}", ("watch", "KEY", "--exact"))
+            "--exact requires a key", hint=Advice("use {}", ("watch", "KEY", "--exact"))
         )
 
 
@@ -165,7 +165,7 @@ def _warn_if_running(run: Invocation, unconfirmed: Sequence[str]) -> None:
     if names := [name for name in unconfirmed if name in running]:
         run.out.warn(
             f"{', '.join(names)} did not confirm the watch, so the watch can fail under load",
-            Remedy("run {} to check for unresponsive nodes", ("status",)),
+            Advice("run {} to check for unresponsive nodes", ("status",)),
         )
 
 

@@ -18,8 +18,8 @@ from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import OutputFormat, Table, escape_line
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sort_names
+from kvctl_node.advice import Advice
 
 
 @command("where", needs=Capability.RING)
@@ -130,7 +130,7 @@ def _note_unreachable(
         names = sort_names(silent)
         command = ("where", "KEY", "--without", ",".join(names))
         run.out.note_if_table(
-            Remedy(
+            Advice(
                 "no response from {names}; run {} to see the fallback nodes",
                 command,
                 names=", ".join(names),

@@ -37,9 +37,9 @@ from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
-from kvctl.text.command_hints import Remedy
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import join_with_and, sort_names
+from kvctl_node.advice import Advice
 from kvctl_node.causality.causal_context import highest_by_actor, split_actor
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.causality.expiry import without_expired
@@ -108,7 +108,7 @@ def why(
         run.out.note(f"the history can be incomplete: {cause}")
     if not events and text in names:
         run.out.note(
-            Remedy(
+            Advice(
                 "hint: {text} is a node; run {} to see its state",
                 ("gossip", "--explain"),
                 text=text,

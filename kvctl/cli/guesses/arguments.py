@@ -30,10 +30,10 @@ from kvctl.cli.parameters import (
 )
 from kvctl.cli.suggestions import equivalent_hint, usage_hint
 from kvctl.paths import cluster_names
-from kvctl.text.command_hints import Remedy
-from kvctl.text.escaping import shell_join
 from kvctl.text.stems import split_words
-from kvctl_node.errors import Hint, StoreError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import StoreError
+from kvctl_node.shell_quoting import shell_join
 
 _KINDS_BY_PATTERN: dict[str, tuple[object, ...]] = {
     r"\d+": (int,),
@@ -100,10 +100,10 @@ def _hint_for_other_command(command: str, word: str, parameters: Sequence[Parame
     is_bare = not any(param.is_required for param in parameters)
     if word in ("all", *FILLER_WORDS.split()) and is_bare:
         if any("--all" in param.flags for param in parameters):
-            return Remedy("run {} to select all nodes", (*command.split(), "--all"))
-        return Remedy("omit {word!r}: run {}", command.split(), word=word)
+            return Advice("run {} to select all nodes", (*command.split(), "--all"))
+        return Advice("omit {word!r}: run {}", command.split(), word=word)
     if word in SHOW_WORDS.split() and is_bare and is_harmless(command):
-        return Remedy("omit {word!r}: run {}", command.split(), word=word)
+        return Advice("omit {word!r}: run {}", command.split(), word=word)
     name = ["list"] if command == "ls" else command.split()
     matches = [match for match in search_commands([*name, *split_words(word)]) if match.is_complete]
     if matches and matches[0].candidate.text != command:
@@ -130,14 +130,14 @@ def _hint_for_node(command: str, parameters: Sequence[Parameter], node: str) -> 
 
 def _hint_for_fault(command: str, word: str) -> Hint:
     if command == "faults" and re.fullmatch(r"f\d+", word):
-        return Remedy("{} lists all faults; to remove one, run {}", ("faults",), ("heal", word))
+        return Advice("{} lists all faults; to remove one, run {}", ("faults",), ("heal", word))
     return ""
 
 
 def _hint_for_cluster(command: str, word: str) -> Hint:
     with suppress(StoreError):  # Without a readable home, there is no cluster to suggest.
         if word in cluster_names():
-            return Remedy("use -c to select a cluster: {}", ("-c", word, *command.split()))
+            return Advice("use -c to select a cluster: {}", ("-c", word, *command.split()))
     return ""
 
 

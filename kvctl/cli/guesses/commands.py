@@ -11,11 +11,11 @@ from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.manual.catalog import find_headings, find_page, find_term
 from kvctl.manual.mechanisms import find_mechanism
-from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, Remedy, command_arguments
-from kvctl.text.escaping import shell_join
+from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, command_arguments
 from kvctl.text.stems import split_words
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.suggestions import closest_matches, did_you_mean
-from kvctl_node.errors import Hint
+from kvctl_node.shell_quoting import shell_join
 
 _TYPO_CUTOFF = 0.8
 """Minimum similarity for a typo: one wrong letter, or two in a long word."""
@@ -88,13 +88,13 @@ def hint_for_subcommand(group: str, unknown: str, *following: str) -> str:
 def hint_for_one_node(command: str, node: str) -> Hint:
     """Name the commands that show one node, for a command that shows all of them."""
     logs, records = command_arguments("logs", [node]), ("inspect", "--node", node)
-    return Remedy("{} covers all nodes; for one node, run {} or {}", command.split(), logs, records)
+    return Advice("{} covers all nodes; for one node, run {} or {}", command.split(), logs, records)
 
 
 def hint_for_one_key(command: str, key: str) -> Hint:
     """Name the commands that show one key, for a command that shows the whole cluster."""
     where, inspect = command_arguments("where", [key]), command_arguments("inspect", [key])
-    return Remedy("{} takes no key; for one key, run {} or {}", command.split(), where, inspect)
+    return Advice("{} takes no key; for one key, run {} or {}", command.split(), where, inspect)
 
 
 def shows_cluster(command: str) -> bool:

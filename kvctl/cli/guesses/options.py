@@ -20,8 +20,8 @@ from kvctl.cli.parameters import Parameter
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag
 from kvctl.text.stems import split_words, word_stems
+from kvctl_node.advice import Hint
 from kvctl_node.config.suggestions import closest_matches
-from kvctl_node.errors import Hint
 
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
 _PREFIX_COMMANDS = ("scan", "watch", "dump", "conflicts")

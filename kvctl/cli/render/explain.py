@@ -17,12 +17,13 @@ from kvctl.analysis.keys.write_clock import Dot
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import MISSED_WRITE, describe_waits
+from kvctl_node.advice import Advice
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -316,8 +317,8 @@ def explain_siblings(
     for key, (dots, clocks) in conflicts.items():
         versions = list(map(format_dot, dots))
         conflict = f"Key {key} has concurrent versions {join_with_and(versions)}"
-        why = Remedy("run {} to see their history", command_arguments("why", [key]), lead=conflict)
-        yield f"{why}."
+        why = Advice("run {} to see their history", command_arguments("why", [key]))
+        yield f"{Advice.join(conflict, why)}."
         yield from (f"  {fact}" for fact in describe_versions(clocks))
     if others:
         keys = pluralize(others, "other key")

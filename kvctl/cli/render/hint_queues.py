@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from kvctl.cli.context import Invocation
 from kvctl.schemas.replication import HintFilesDocument, HintsDocument
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.admin_messages import HintQueueRow
 
 _HINT_COLUMNS: Columns = {
@@ -46,7 +46,7 @@ def show_hints(
     if document.dropped:
         dropped = pluralize(document.dropped, "hint was", "hints were")
         run.out.note(
-            Remedy(
+            Advice(
                 "{dropped} dropped; run {} to synchronize the replicas",
                 ("repair",),
                 dropped=dropped,

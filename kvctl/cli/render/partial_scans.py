@@ -6,9 +6,8 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.client import ScanGaps
-from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
-from kvctl.text.command_hints import JoinedHints, Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import FailureCause
 
@@ -31,13 +30,13 @@ def reporting_gaps(run: Invocation, *, partial: bool) -> Iterator[ScanGaps | Non
         yield gaps
     except UnavailableError as error:
         has_option = Capability.PARTIAL_SCANS in run.engine.capabilities
-        if has_option and not partial and has_cause(error, FailureCause.SCAN_WITHOUT_QUORUM):
+        if has_option and not partial and error.cause == FailureCause.SCAN_WITHOUT_QUORUM:
             hint = "add --partial to list what is reachable"
-            error.hint = JoinedHints(hint, error._advice, separator=", or ")
+            error.advice = Advice.join(hint, error.advice, separator=", or ")
         raise
     finally:
         if gaps:
             run.out.warn(
                 f"partial result: {gaps}; keys in those ranges may be missing or stale",
-                Remedy("run {} and {} to find the cause", ("status",), ("faults",)),
+                Advice("run {} and {} to find the cause", ("status",), ("faults",)),
             )

@@ -8,8 +8,8 @@ from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.change_request import bootstrap_request
 from kvctl.schemas.cluster import RingComparisonDocument, SchemeDocument
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.ring.node_spec import RingNode
 
@@ -36,7 +36,7 @@ def show_comparison(run: Invocation, ring: PartitionedRing) -> None:
         run.out.note(sentence)
     if document.nodes == document.n:
         run.out.note(
-            Remedy(
+            Advice(
                 "hint: every node has every key, so the schemes hardly differ; run {} first",
                 ("node", "add", "--count", "2", *(("--dc", spec.dc) if spec.dc else ())),
             )

@@ -9,10 +9,11 @@ from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, Output, Table, escape_line
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import sort_names, sorted_by_name
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
@@ -135,7 +136,7 @@ def show_put(
         run.out.warn(
             f"key '{result.text}' now has {result.siblings} conflicting versions",
             hint=siblings_hint
-            or Remedy("run {} to view them", command_arguments("resolve", [result.text])),
+            or Advice("run {} to view them", command_arguments("resolve", [result.text])),
         )
 
 
@@ -167,7 +168,7 @@ def conflict_hint(result: GetResult) -> Hint:
     """Return a hint that explains how to resolve the key's siblings without deleting the key."""
     live = next(version for version in result.siblings if not version.deleted)
     pick = ("--pick", format_dot(live.dot))
-    return Remedy(
+    return Advice(
         "run {} to keep that version, or use --value or --merge to replace all "
         "versions; run {} to see the write history",
         command_arguments("resolve", [result.text], pick),

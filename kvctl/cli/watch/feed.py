@@ -40,7 +40,7 @@ from kvctl.cluster.lifecycle.erasures import last_erasure
 from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import MEMBERSHIP_POLL_INTERVAL_S
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.membership.rebuild_reason import RebuildReason
@@ -67,7 +67,7 @@ def parse_position(text: str) -> FeedPosition:
         if match is None:
             raise InvalidRequestError(
                 f"invalid watch position {part[:100]!r}",
-                hint=Remedy("use the `position` field printed by {}", ("watch", "-o", "jsonl")),
+                hint=Advice("use the `position` field printed by {}", ("watch", "-o", "jsonl")),
             )
         positions[match[1]] = EventPosition(int(match[2]), int(match[3]))
     return FeedPosition(positions, int(erasures[1]) if erasures else 0)

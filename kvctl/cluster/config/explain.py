@@ -21,9 +21,9 @@ import msgspec
 from kvctl.errors import ContradictionError
 from kvctl.schemas.settings import ExplainDocument, LevelDocument, WriteWaitDocument
 from kvctl.schemas.settings import GuaranteeDocument as Guarantee
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import MISSED_WRITE, WriteKind, describe_waits, write_wait
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 
@@ -125,7 +125,7 @@ def update_quorum(cluster: str, old: QuorumConfig, changes: Mapping[str, object]
         raise ContradictionError(
             f"cannot change the replication factor (N) of cluster {cluster!r} from {old.n} to "
             f"{new.n}",
-            hint=Remedy(
+            hint=Advice(
                 "N determines where keys are stored, so move to a second cluster: run {}, {} "
                 "and {}",
                 ("backup", "DIR"),

@@ -10,8 +10,8 @@ from collections.abc import Collection
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import WaitTimeoutError
 from kvctl.processes.polling import poll
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 
 _REQUEST_TIMEOUT_S = 2.0
 _POLL_INTERVAL_S = 0.05
@@ -33,5 +33,5 @@ def wait_for_clocks(nodes: AdminClient, names: Collection[str], *, timeout_s: fl
     raise WaitTimeoutError(
         f"the cluster time may still be wrong on {pluralize(len(wrong), 'node')}, such as "
         f"{wrong[0]}, after {timeout_s:g}s",
-        hint=Remedy("run {} to check the clocks", ("status",)),
+        hint=Advice("run {} to check the clocks", ("status",)),
     )

@@ -9,6 +9,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.processes.discovery import running_nodes
 from kvctl.processes.polling import poll
+from kvctl.text.command_hints import format_hint
 from kvctl_node.config.forced_removals import block_hint, describe_block
 from kvctl_node.protocol.admin_messages import CHANGES
 
@@ -54,5 +55,5 @@ def warn_of_blocked(state: LockedState, names: Collection[str]) -> None:
     """Warn that these nodes serve no data, and say how to go on."""
     if names:
         config, running = state.config, running_nodes(state.processes())
-        hint = block_hint(config.names, state.removals, f"kvctl -c {config.name}", running)
+        hint = format_hint(block_hint(config.names, state.removals, running), config.name)
         state.caller.warn(f"{describe_block(*names)}; {hint}")

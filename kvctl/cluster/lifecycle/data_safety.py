@@ -20,7 +20,7 @@ def check_permissions(state: LockedState, names: Sequence[str]) -> None:
         try:
             check_access(state.directory.node(name))
         except DataDirectoryError as error:
-            raise NodeStartError(f"cannot start {name}: {error.message}", error._advice) from error
+            raise NodeStartError(f"cannot start {name}: {error.message}", error.advice) from error
 
 
 def prepare_start(state: LockedState, names: Sequence[str]) -> None:

@@ -21,8 +21,8 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.loss_estimate import UNACKNOWLEDGED
 from kvctl.errors import LastCopyError
 from kvctl.paths.selection import is_temporary_home
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.config.node_layout import (
     DATABASE_FILE,
     TABLES_DIRECTORY,
@@ -53,7 +53,7 @@ def reject_last_copies(state: LockedState, names: Collection[str]) -> None:
         problem = f"wiping {summarize_list(names)} may erase the last copy of some data"
         raise LastCopyError(
             f"{problem}; {UNACKNOWLEDGED}" if keeps_acknowledged_writes(state, names) else problem,
-            hint=Remedy(
+            hint=Advice(
                 "if other replicas exist, start them and run {}; otherwise add --force (in "
                 "Python, `force=True`) to accept the data loss",
                 ("wait", "converged"),

@@ -47,8 +47,8 @@ from kvctl.processes.discovery import (
 from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.supervisor import RUNNING
 from kvctl.schemas.cluster import DownDocument
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.permissions import is_missing
@@ -119,10 +119,10 @@ def _start_sidecars(state: LockedState) -> NodeStartError | None:
             start_sidecar(state, name)
         except StoreError as error:
             problems.append(f"{SIDECAR_LABELS[name]} is not running: {error.message}")
-            hints.append(error._advice)
+            hints.append(error.advice)
     if not problems:
         return None
-    return NodeStartError("; ".join(problems), hint=JoinedHints(*hints))
+    return NodeStartError("; ".join(problems), hint=Advice.join(*hints))
 
 
 def _rebuild_notes(snapshots: Snapshots) -> tuple[str, ...]:
@@ -221,7 +221,7 @@ def _reject_orphaned_data(directory: ClusterDirectory) -> None:
         raise HomeError(
             f"{directory.path} contains data for {pluralize(len(stores), 'node')}, but "
             "cluster.json is missing",
-            hint=Remedy(
+            hint=Advice(
                 "restore cluster.json, choose another cluster name with -c, or run {} to delete "
                 "the data",
                 ("down", "--purge"),

@@ -18,7 +18,7 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths import ClusterDirectory, MadeAt, write_private_file
 from kvctl.processes.discovery import find_nodes
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_STORAGE, ExitRecord
 from kvctl_node.errors import CorruptRecordError, StorageError
@@ -83,8 +83,8 @@ def _migration_failure(
         f"cannot upgrade the data on {name} to storage format {FORMAT_VERSION}: {error.message}"
     )
     if not isinstance(error, CorruptRecordError):
-        return NodeStartError(message, error._advice)
-    hint = Remedy(
+        return NodeStartError(message, error.advice)
+    hint = Advice(
         "run {} to keep everything that is readable", ("-c", directory.name, "salvage", name)
     )
     record = ExitRecord(code=EXIT_STORAGE, kind=error.kind, message=message, hint=str(hint))

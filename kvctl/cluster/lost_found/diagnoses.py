@@ -14,10 +14,11 @@ from kvctl.cluster.lost_found.recover import Recovery, Result
 from kvctl.cluster.lost_found.removed_disks import describe_disks, removed_disks, restore_hint
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.inventory import Diagnosis
-from kvctl.text.escaping import shell_quote
 from kvctl.text.plural import pluralize
 from kvctl.text.sizes import format_size
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.errors import UnavailableError
+from kvctl_node.shell_quoting import shell_quote
 from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.lost_found import Check, Entry, LostFound
 
@@ -44,13 +45,12 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> 
             yield Diagnosis("removed_disk", name, message, hint, informational=True)
     except OSError as error:
         denied = translate_os_error(error, lost_found.path)
-        yield Diagnosis("inaccessible", name, denied.message, denied.hint)
+        yield Diagnosis("inaccessible", name, denied.message, denied.advice)
 
 
 def _entry_diagnoses(
     entries: Sequence[Entry], cluster: str, *, is_running: bool
 ) -> Iterator[Diagnosis]:
-    tool = f"kvctl -c {cluster}"
     sizes = {entry.path: entry.size_bytes for entry in entries}
     for entry in entries:
         space = format_size(sizes[entry.path])
@@ -60,7 +60,7 @@ def _entry_diagnoses(
             "lost_found",
             entry.note.node or cluster,
             _describe(entry, space),
-            next_step(entry, entries, tool, is_running=is_running),
+            next_step(entry, entries, is_running=is_running),
             informational=not entry.note.is_problem,
         )
 
@@ -76,7 +76,7 @@ def _describe(entry: Entry, space: str) -> str:
     return f"{summary} ({incident}{note.reason}; {space}; {path})"
 
 
-def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: bool) -> str:
+def next_step(entry: Entry, entries: Sequence[Entry], *, is_running: bool) -> Hint:
     """Return the one thing that the user should do about one of `entries`."""
     note = entry.note
     check = note.check or Check()
@@ -85,17 +85,19 @@ def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: 
         dismiss += " if you can do without any records in it that kvctl cannot read"
     needs_check = _has_unchecked_records(entry) or _has_entry_unchecked_since_loss(entries)
     if not note.is_problem:
-        return _optional_step(entry, tool, needs_check=needs_check)
+        return _optional_step(entry, needs_check=needs_check)
     if not is_running and (note.awaits_rebuild or check.missing or needs_check):
-        return f"run `{tool} up`"
+        return Advice("run {}", ("up",))
     if note.awaits_rebuild and not check.missing:
-        return f"start any other replicas, and run `{tool} wait converged`"
+        return Advice("start any other replicas, and run {}", ("wait", "converged"))
     if check.missing or needs_check or check.error:
-        return f"run `{tool} recover`"
+        return Advice("run {}", ("recover",))
     if check.skipped:
-        return (
-            f"run `{tool} recover --export FILE` to save the skipped records, which may exist only "
-            f"in lost+found; once you have written back those that you need, {dismiss}"
+        return Advice(
+            "run {} to save the skipped records, which may exist only in lost+found; once you have "
+            "written back those that you need, {dismiss}",
+            ("recover", "--export", "FILE"),
+            dismiss=dismiss,
         )
     return (
         "if you have a backup, restore it into a separate cluster and copy any missing keys from "
@@ -121,13 +123,13 @@ def _has_entry_unchecked_since_loss(entries: Sequence[Entry]) -> bool:
     return False
 
 
-def _optional_step(entry: Entry, tool: str, *, needs_check: bool) -> str:
+def _optional_step(entry: Entry, *, needs_check: bool) -> Hint:
     """Return the advice for an entry that is not a problem."""
     if needs_check:
         # Even a complete rebuild misses a write that only this node stored, as with `-w 1`.
-        return f"run `{tool} recover` to check its records"
+        return Advice("run {} to check its records", ("recover",))
     if entry.note.check and entry.note.check.skipped:
-        return f"run `{tool} recover --dry-run` to list those keys"
+        return Advice("run {} to list those keys", ("recover", "--dry-run"))
     return f"no action is needed; kvctl keeps {entry.path}"
 
 

@@ -23,9 +23,9 @@ from kvctl.cluster.lost_found.saved_copies import Copy, read_copies
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.paths.lock import hold_lock
 from kvctl.schemas.storage import RecoveryOutcome
-from kvctl.text.command_hints import Remedy
 from kvctl.transfer.formats.reader_types import with_new_dots
 from kvctl.transfer.writes.token_sort import bounded_groups
+from kvctl_node.advice import Advice
 from kvctl_node.causality.context_token import encode_token, token_to_text
 from kvctl_node.causality.dvvset import StoredObject, encode_context
 from kvctl_node.errors import ConditionFailedError, StoreError, UnavailableError
@@ -136,7 +136,7 @@ class Recovery:
         if _latest_range_loss_ms(self._state.query_running().values()) > self._range_lost_ms:
             error = UnavailableError(
                 "a node reported a lost token range during the comparison",
-                hint=Remedy("run {}, and try again", ("wait", "converged")),
+                hint=Advice("run {}, and try again", ("wait", "converged")),
             )
             for path in compared:
                 self.errors.setdefault(path, error)

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kvctl.paths import REMOVED_FOLDER, ClusterDirectory
-from kvctl.text.escaping import shell_join
 from kvctl.text.node_names import summarize_list
+from kvctl_node.shell_quoting import shell_join
 from kvctl_node.storage.lost_found import LostFound
 
 

@@ -13,7 +13,6 @@ The record stays until that has succeeded, so a failed or interrupted rollback c
 
 from collections.abc import Mapping
 
-from kvctl.client.outcome import has_cause
 from kvctl.cluster.membership.deployment import Deployment
 from kvctl.cluster.membership.finalize import undecided_joiners
 from kvctl.cluster.membership.progress import are_voting, best_informed, is_partway
@@ -21,7 +20,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import WaitTimeoutError
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CANCEL, CHANGES, ChangesAnswer, NoArguments
 from kvctl_node.protocol.client_messages import FailureCause
@@ -60,14 +59,14 @@ def roll_back(cluster: Deployment, nodes: AdminClient, *, timeout_s: float) -> N
     if requested is not None:
         raise WaitTimeoutError(
             f"the nodes did not reach consensus on the rollback within {timeout_s:g} s",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to see what is blocking it; the nodes keep retrying", ("node", "changes")
             ),
         )
     raise WaitTimeoutError(
         f"nothing was canceled within {timeout_s:g} s: "
         f"{obstacle or 'the current step must finish first'}",
-        hint=Remedy(
+        hint=Advice(
             "run {} to check for stopped nodes and active faults, then run {} again; the "
             "membership change may still start in the meantime",
             ("status",),
@@ -115,7 +114,7 @@ def _request_rollback(nodes: AdminClient, name: str) -> bool:
     try:
         nodes.query_one(name, CANCEL, NoArguments())
     except UnavailableError as error:
-        if not has_cause(error, FailureCause.TOPOLOGY_CHANGING):
+        if error.cause != FailureCause.TOPOLOGY_CHANGING:
             raise
         return False
     return True
@@ -136,7 +135,7 @@ def _check_rolled_back(
     if is_complete:
         raise InvalidRequestError(
             "cannot cancel the membership change: it completed before the rollback was accepted",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to see the result, then make the opposite change to undo it", ("status",)
             ),
         )

@@ -24,12 +24,19 @@ from kvctl.cluster.membership.splits import (
 )
 from kvctl.engine.inventory import Diagnosis
 from kvctl.errors import WaitTimeoutError
+from kvctl.text.command_hints import format_hint
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.forced_removals import block_hint, describe_block
 from kvctl_node.protocol.admin_messages import CHANGES
 
 _REUNION_TIMEOUT_S = 20.0
 
-_Fix = tuple[str, Callable[[], None] | None]
+_RECONNECT_HINT = Advice(
+    "run {} and then {} to reconnect the nodes", ("heal",), ("restart", "--all")
+)
+"""How to make the sides meet. Until it restarts, a node has no link to a removed one."""
+
+_Fix = tuple[Hint, Callable[[], None] | None]
 """The description of a fix, and the function that applies it unless the user has to."""
 
 
@@ -79,25 +86,18 @@ def _blocked_diagnoses(cluster: LockedDeployment, responses: Responses) -> Itera
             release = partial(release_nodes, cluster, responses)
             fix = f"let {name} serve again, because the removal never took effect", release
         elif response.blocked and name in stuck:
-            fix = block_hint(config.names, removals, f"kvctl -c {config.name}", responses), None
+            fix = block_hint(config.names, removals, responses), None
         else:
             continue
         yield Diagnosis("blocked_node", name, describe_block(name), *fix)
 
 
 def _split_fix(cluster: LockedDeployment, responses: Responses) -> _Fix:
-    tool = f"kvctl -c {cluster.config.name}"
     if winner := tie_winner(responses):
         return f"switch all nodes to the topology on {winner}", partial(_reunite, cluster)
     if not responses.keys() >= set(cluster.config.names):
-        return f"run `{tool} up`, which starts all nodes and ends the split", None
-    return _reconnect_hint(cluster), None
-
-
-def _reconnect_hint(cluster: LockedDeployment) -> str:
-    """Return how to make the sides meet. Until it restarts, a node has no link to a removed one."""
-    tool = f"kvctl -c {cluster.config.name}"
-    return f"run `{tool} heal` and then `{tool} restart --all` to reconnect the nodes"
+        return Advice("run {}, which starts all nodes and ends the split", ("up",)), None
+    return _RECONNECT_HINT, None
 
 
 def _reunite(cluster: LockedDeployment) -> None:
@@ -113,7 +113,8 @@ def _reunite(cluster: LockedDeployment) -> None:
             ):
                 return
             break_tie(cluster, nodes, responses, cluster.notify)
-    raise WaitTimeoutError(f"some nodes have not switched yet; {_reconnect_hint(cluster)}")
+    advice = format_hint(_RECONNECT_HINT, cluster.config.name)
+    raise WaitTimeoutError(f"some nodes have not switched yet; {advice}")
 
 
 def _stalled_change_diagnosis(cluster: LockedDeployment, responses: Responses) -> Diagnosis:
@@ -124,22 +125,19 @@ def _stalled_change_diagnosis(cluster: LockedDeployment, responses: Responses) -
         "a membership change cannot continue, because too few nodes have their original disks",
         "register the new disks without a vote"
         if is_complete
-        else f"run `kvctl -c {name} up`, which starts all nodes and registers their disks",
+        else Advice("run {}, which starts all nodes and registers their disks", ("up",)),
         partial(resume_change, cluster) if is_complete else None,
     )
 
 
 def _lost_member_fix(cluster: LockedDeployment, name: str, responses: Responses) -> _Fix:
     """Return the fix for a lost member. One that runs is waiting for the vote that readmits it."""
-    tool = f"kvctl -c {cluster.config.name}"
     if name not in responses:
         lost = responses[best_informed(responses)[0]].lost
-        return lost_member_hint(name, [node for node in lost if node not in responses]).for_cluster(
-            cluster.config.name
-        ), None
+        return lost_member_hint(name, [node for node in lost if node not in responses]), None
     if silent := [other for other in cluster.config.names if other not in responses]:
         return f"start or resume {', '.join(silent)}, so that the nodes can readmit {name}", None
     if not admission_coordinator(responses):
-        return f"run `{tool} heal`, so that the nodes can readmit {name}", None
+        return Advice("run {}, so that the nodes can readmit {name}", ("heal",), name=name), None
     fix = f"readmit {name} without a vote, because too few nodes have their original disks"
     return fix, partial(force_admission, cluster)

@@ -24,9 +24,9 @@ from kvctl.cluster.membership.restore_votes import Responses, new_disks
 from kvctl.cluster.membership.splits import have_diverged, is_settled, stored_views
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import ContradictionError, WaitTimeoutError
-from kvctl.text.command_hints import JoinedHints, Remedy
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.forced_removals import ForcedRemoval
-from kvctl_node.errors import Hint, InvalidRequestError, UnavailableError
+from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide
 from kvctl_node.topology.transitions import forced_epoch, outranks
@@ -113,13 +113,13 @@ def _no_consensus_error(
 ) -> WaitTimeoutError:
     alternative: Hint = "add --force to proceed without consensus"
     if by_force:
-        alternative = Remedy("{} to reconnect them", ("heal",))
-    check = Remedy("run {} to check the nodes", ("status",))
-    advice = JoinedHints(check, alternative, separator=", or ")
+        alternative = Advice("{} to reconnect them", ("heal",))
+    check = Advice("run {} to check the nodes", ("status",))
+    advice = Advice.join(check, alternative, separator=", or ")
     return WaitTimeoutError(
         f"the nodes did not reach consensus on marking {', '.join(names)} as lost within "
         f"{timeout_s:g} s{rejection}",
-        hint=JoinedHints(advice, "the nodes keep retrying until a majority responds"),
+        hint=Advice.join(advice, "the nodes keep retrying until a majority responds"),
     )
 
 
@@ -131,12 +131,12 @@ def marked_lost_message(names: Sequence[str]) -> str:
     )
 
 
-def lost_member_hint(name: str, lost: Sequence[str]) -> Remedy:
+def lost_member_hint(name: str, lost: Sequence[str]) -> Advice:
     """Return the two ways to resolve a member that is marked as lost.
 
     The `lost` members can be removed only together.
     """
-    return Remedy(
+    return Advice(
         "run {} to finish the removal, or {} to rebuild the node",
         ("node", "rm", *lost, "--lost"),
         ("start", name),

@@ -55,8 +55,8 @@ from kvctl.errors import (
 )
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import ChangesDocument
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.node_names import sort_names
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments, PlanAnswer
@@ -76,7 +76,7 @@ A partitioned data center learns of the change when it reconnects.
 STRAGGLER_NOTE_S = 5.0
 """How long a member can lag behind a change before it is reported."""
 
-_PARTWAY_HINT = Remedy("run {} to finish the rollback", ("node", "cancel"))
+_PARTWAY_HINT = Advice("run {} to finish the rollback", ("node", "cancel"))
 
 EMPTY_PLAN = PlanAnswer(version="", epoch=0, moves=0, keys=0, bytes=0, shares={}, alters=False)
 """The plan to return if an earlier change has already removed all the requested nodes."""
@@ -165,7 +165,7 @@ class Members:
         raise NotStartedError(
             f"another membership change is still in progress after {timeout_s:g} s; the requested "
             "change was not started",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to see what is blocking it, or {} to roll it back",
                 ("node", "changes"),
                 ("node", "cancel"),
@@ -288,15 +288,15 @@ class Members:
         if record and record.epoch == plan.epoch and is_partway(record, self._newest()):
             raise TakenBackError(
                 "the membership change was stopped after some of its steps",
-                hint=JoinedHints(
-                    Remedy("run {} to see why", ("events", "--kind", "change_taken_back")),
+                hint=Advice.join(
+                    Advice("run {} to see why", ("events", "--kind", "change_taken_back")),
                     _PARTWAY_HINT,
                 ),
             )
         if change.was_rolled_back(self.config, before):
             raise TakenBackError(
                 "the membership change was rolled back",
-                hint=Remedy("run {} to see why", ("events", "--kind", "change_taken_back")),
+                hint=Advice("run {} to see why", ("events", "--kind", "change_taken_back")),
             )
 
     def cancel(self, *, timeout_s: float = 30.0) -> None:
@@ -316,15 +316,12 @@ class Members:
                 pass
         except StoreError as error:
             self._cluster.notify("the change is only partly rolled back")
-            if not (
-                isinstance(error._advice, JoinedHints) and _PARTWAY_HINT in error._advice.hints
-            ):
-                error.hint = JoinedHints(error._advice, _PARTWAY_HINT)
+            error.advice = Advice.join(error.advice, _PARTWAY_HINT)
             raise
         if record and (gone := sort_names(record.shares_before.keys() - self.config.names)):
             raise ContradictionError(
                 f"the change is only partly rolled back: {', '.join(gone)} had already left",
-                hint=Remedy("run {} to restore the original size", ("node", "add", *gone)),
+                hint=Advice("run {} to restore the original size", ("node", "add", *gone)),
             )
         lost = self._newest().lost
         for name in lost:
@@ -392,7 +389,7 @@ def _await_cleanup(cluster: LockedDeployment, names: Sequence[str], timeout_s: f
         finalize_change(cluster, abandoned=names)
     raise WaitTimeoutError(
         f"the nodes did not confirm the removal of {', '.join(names)} within {timeout_s:g} s",
-        hint=Remedy("run {} to check for down nodes, then try again", ("status",)),
+        hint=Advice("run {} to check for down nodes, then try again", ("status",)),
     )
 
 
@@ -406,7 +403,7 @@ def _query_changes(cluster: Deployment, nodes: AdminClient) -> dict[str, Changes
             return responses
     raise ClusterUnreachableError(
         f"no node has responded for {UNRESPONSIVE_TIMEOUT_S:g} s",
-        hint=Remedy(
+        hint=Advice(
             "run {} to check the nodes and {} to start them; the membership change resumes "
             "once they are running",
             ("status",),
@@ -418,7 +415,7 @@ def _query_changes(cluster: Deployment, nodes: AdminClient) -> dict[str, Changes
 def _rebalance_timeout_error(cluster: Deployment, timeout_s: float) -> WaitTimeoutError:
     return WaitTimeoutError(
         f"the rebalance is still in progress after {timeout_s:g} s{cluster.timeout_clause()}",
-        hint=Remedy(
+        hint=Advice(
             "run {} to follow it; it continues in the background", ("node", "changes", "--watch")
         ),
     )

@@ -24,7 +24,7 @@ from kvctl.cluster.membership.restore_votes import Responses, new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ContradictionError
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, PlanAnswer
 
 
@@ -135,7 +135,7 @@ def check_overruling(cluster: Deployment, found: Overruling, wanted: MembershipC
         raise ContradictionError(
             f"removing {', '.join(wanted.lost)} would overrule the force-removal of "
             f"{', '.join(found.released)}, and stop serving the writes since then",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to start the other members; if they are gone for good, add --force (in "
                 "Python, `force=True`)",
                 ("up",),
@@ -172,7 +172,7 @@ def give_up_unknown_joiners(
         raise ContradictionError(
             f"removing {', '.join(names)} would overrule a force-removal that the responding nodes "
             "have missed, and stop serving the writes since then",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to start the other members; if they are gone for good, use --lost "
                 "--force (in Python, `lost=True, force=True`)",
                 ("up",),
@@ -189,5 +189,5 @@ def _require_voter(found: Overruling) -> None:
         raise ContradictionError(
             f"cannot overrule the force-removal of {', '.join(found.released)}: no node that has "
             "finished joining the cluster would remain",
-            hint=Remedy("run {} to start the other members", ("up",)),
+            hint=Advice("run {} to start the other members", ("up",)),
         )

@@ -13,7 +13,6 @@ from contextlib import ExitStack, suppress
 
 import msgspec
 
-from kvctl.client.outcome import has_cause
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.lost_nodes import declare_lost, marked_lost_message
 from kvctl.cluster.membership.progress import best_informed, newest_response
@@ -23,7 +22,7 @@ from kvctl.cluster.state.process_registry import ChangeRecord
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.config_diff import with_capacities
 from kvctl.errors import ClusterUnreachableError, ContradictionError, WaitTimeoutError
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, ChangeRequest, PlanAnswer
@@ -48,7 +47,7 @@ def plan_change(
     if set(nodes.names) <= set(request.remove):
         raise InvalidRequestError(
             "cannot remove every node: no node would remain to take over the data",
-            hint=Remedy("add a node first, or run {} to delete the cluster", ("down", "--purge")),
+            hint=Advice("add a node first, or run {} to delete the cluster", ("down", "--purge")),
         )
     for _ in cluster.poll(_CONNECT_TIMEOUT_S):
         responses = nodes.broadcast(CHANGES)
@@ -57,16 +56,16 @@ def plan_change(
             return _query_first_responsive(nodes, _planners(nodes, request, counted), request)
         except UnavailableError as error:
             rejection = error
-            if not has_cause(error, FailureCause.TOPOLOGY_CHANGING):
+            if error.cause != FailureCause.TOPOLOGY_CHANGING:
                 break
-    if has_cause(rejection, FailureCause.SILENT_PEER):
+    if rejection.cause == FailureCause.SILENT_PEER:
         # Admin requests bypass network faults, so they tell the two causes apart.
         lost = {*request.remove} if request.gives_up else set()
         paused = [name for name in nodes.unresponsive(responses) if name not in lost]
         command = ("resume", *paused) if paused else ("heal",)
-        rejection.hint = Remedy("run {}, then try again", command)
-    elif has_cause(rejection, FailureCause.TOPOLOGY_CHANGING):
-        rejection.hint = Remedy("run {} to check for down nodes, then try again", ("status",))
+        rejection.advice = Advice("run {}, then try again", command)
+    elif rejection.cause == FailureCause.TOPOLOGY_CHANGING:
+        rejection.advice = Advice("run {} to check for down nodes, then try again", ("status",))
     raise rejection
 
 
@@ -101,7 +100,7 @@ def _query_first_responsive(
             raise ClusterUnreachableError(
                 f"the membership change may have started: {', '.join(names[:index])} did not "
                 f"respond, and {rejection.message}",
-                hint=Remedy(
+                hint=Advice(
                     "run {} to check the nodes, then {} to see whether the change has started",
                     ("status",),
                     ("node", "changes"),
@@ -111,7 +110,7 @@ def _query_first_responsive(
             return responses[name]
     raise ClusterUnreachableError(
         "none of the nodes that would remain in the cluster are responding",
-        hint=Remedy("run {} to check the nodes, or {} to start them", ("status",), ("up",)),
+        hint=Advice("run {} to check the nodes, or {} to start them", ("status",), ("up",)),
     )
 
 
@@ -279,11 +278,11 @@ def _wait_for_decision(
                 return
             raise ContradictionError(
                 "another membership change started first",
-                hint=Remedy("run {} to follow it, then try again", ("node", "changes")),
+                hint=Advice("run {} to follow it, then try again", ("node", "changes")),
             )
     raise WaitTimeoutError(
         f"the nodes did not reach consensus on the membership change within {timeout_s:g} s",
-        hint=Remedy(
+        hint=Advice(
             "run {} to see what is blocking it; the nodes keep retrying", ("node", "changes")
         ),
     )

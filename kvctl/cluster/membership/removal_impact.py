@@ -14,8 +14,8 @@ from collections.abc import Collection, Mapping
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.write_quorums import WriteQuorums
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
@@ -74,7 +74,7 @@ def _fetch_newest_ring(
         return newest_first[0], None
     raise ClusterUnreachableError(
         f"none of the remaining nodes ({summarize_list(staying)}) reported the ring topology",
-        hint=Remedy("run {} to check the nodes", ("status",)),
+        hint=Advice("run {} to check the nodes", ("status",)),
         nodes=staying,
     )
 

@@ -17,7 +17,7 @@ from kvctl.cluster.membership.forcing import RunRecorder, break_tie, force_topol
 from kvctl.cluster.membership.progress import are_voting, best_informed, voters
 from kvctl.cluster.membership.splits import diverged_nodes
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
@@ -51,7 +51,7 @@ def await_new_disks(cluster: Deployment, nodes: AdminClient) -> None:
         raise UnavailableError(
             "cannot plan the membership change: it needs the approval of a majority of the nodes, "
             "but too many nodes have new disks that the cluster has not registered yet",
-            hint=Remedy(
+            hint=Advice(
                 "register the new disks by applying any membership change; to do so without "
                 "moving data, run {} with the node's current capacity",
                 ("node", "set", "NODE", "--capacity", "C"),

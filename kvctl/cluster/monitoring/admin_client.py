@@ -12,7 +12,8 @@ import msgspec
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
-from kvctl.text.command_hints import NO_RESPONSE_HINT, Remedy
+from kvctl.text.command_hints import NO_RESPONSE_HINT
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ERROR_BY_FAILURE, InvalidRequestError, ProtocolError
 from kvctl_node.protocol.admin_messages import AdminCommand, NoArguments
@@ -67,7 +68,7 @@ class AdminClient:
         if node not in responses:
             raise ClusterUnreachableError(
                 f"{node} is not responding",
-                hint=Remedy("run {} to see why", ("status",)),
+                hint=Advice("run {} to see why", ("status",)),
                 nodes=(node,),
             )
         return responses[node]
@@ -104,7 +105,7 @@ class AdminClient:
                 except ProtocolError as error:
                     raise ProtocolError(
                         f"cannot decode the response from {name}: {error.message}",
-                        hint=Remedy(
+                        hint=Advice(
                             "{name} may be running a different version of kvctl; run {} "
                             "to restart it with this version",
                             ("restart", name),
@@ -135,6 +136,4 @@ def admin_request[Arguments, Response](
 def rejection_error(node: str, failed: Failed) -> Exception:
     """Return the error for a command that a node has rejected."""
     kind = ERROR_BY_FAILURE.get(failed.kind, InvalidRequestError)
-    error = kind(f"{node} rejected the request: {failed.message}", hint=failed.hint)
-    error._cause = failed.cause
-    return error
+    return kind(f"{node} rejected the request: {failed.message}", failed.hint, cause=failed.cause)

@@ -17,10 +17,10 @@ from kvctl.cluster.monitoring.admin_client import admin_request, rejection_error
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
 from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl.paths import ClusterDirectory
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import ConfigError, Hint, UnavailableError
+from kvctl_node.errors import ConfigError, UnavailableError
 from kvctl_node.protocol.admin_messages import AdminCommand
 from kvctl_node.protocol.client_messages import AdminDone, Failed
 from kvctl_node.protocol.inspect_messages import (
@@ -121,7 +121,7 @@ class Inspector:
             remedy = ("resume", node) if state == "paused" else ("status",)
             raise UnavailableError(
                 f"no answer from {node}: it is {state}",
-                hint=Remedy("run {}, and try again", remedy),
+                hint=Advice("run {}, and try again", remedy),
             )
         yield from self._offline.records(config, node, request)
 
@@ -171,10 +171,10 @@ class Inspector:
 def _running_hint(config: ClusterConfig, node: str) -> Hint:
     """Return the hint for a running node that has skipped corrupt records."""
     if config.quorum.n == 1:
-        return Remedy(
+        return Advice(
             "no other replica has these records; run {} to accept the loss", ("salvage", node)
         )
-    return Remedy(
+    return Advice(
         "run {} while {node} rebuilds them from the other replicas",
         ("wait", "converged"),
         node=node,

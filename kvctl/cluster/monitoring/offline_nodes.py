@@ -15,10 +15,10 @@ from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessState, process_state
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.processes.supervisor import RUNNING
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.admin.records import read_disk_copy, read_page
-from kvctl_node.errors import Hint, StorageError, UnavailableError
+from kvctl_node.errors import StorageError, UnavailableError
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.inspect_messages import CopyAnswer, RecordsAnswer, RecordsRequest
 from kvctl_node.ring.partitioner import partition_of
@@ -93,12 +93,12 @@ class OfflineNodes:
         try:
             store = self._open(node)
         except ScratchSpaceError as error:
-            raise UnavailableError(error.message, hint=error._advice) from error
+            raise UnavailableError(error.message, hint=error.advice) from error
         except StorageError as error:
             is_denied = isinstance(error.__cause__, PermissionError)
             raise UnavailableError(
                 f"the files of {node} are unreadable: {error.message}",
-                hint=error.hint if is_denied else self.recovery_hint(config, node),
+                hint=error.advice if is_denied else self.recovery_hint(config, node),
             ) from error
         with closing(store):
             while True:
@@ -111,8 +111,8 @@ class OfflineNodes:
     def recovery_hint(self, config: ClusterConfig, node: str) -> Hint:
         """Return the hint for a node that is down and has corrupt or missing files."""
         if self._directory.is_copy(config):
-            return Remedy("run {} to see whether other nodes have a key", ("inspect", "KEY"))
-        return Remedy(
+            return Advice("run {} to see whether other nodes have a key", ("inspect", "KEY"))
+        return Advice(
             "run {} to begin the recovery, which changes its files, and then {}",
             ("start", node),
             ("doctor",),

@@ -36,6 +36,7 @@ from kvctl.processes.discovery import (
     process_state,
 )
 from kvctl.processes.supervisor import RUNNING
+from kvctl.text.command_hints import format_hint
 from kvctl_node.config import ClusterConfig, StorageConfig
 from kvctl_node.config.forced_removals import block_hint
 from kvctl_node.config.loader import read_removals
@@ -158,7 +159,7 @@ def _block_hint(directory: ClusterDirectory, config: ClusterConfig, running: lis
         removals = read_removals(directory.path)
     except ConfigError as error:
         return error.message
-    return block_hint(config.names, removals, f"kvctl -c {config.name}", running)
+    return format_hint(block_hint(config.names, removals, running), config.name)
 
 
 def _losses(directory: ClusterDirectory, names: Sequence[str]) -> Iterable[Problem]:

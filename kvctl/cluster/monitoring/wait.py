@@ -30,11 +30,10 @@ from kvctl.engine.repair_progress import RepairProgress, node_progress, show_slo
 from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import WaitTimeoutError
 from kvctl.paths import ClusterDirectory
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import Hint
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
@@ -47,7 +46,7 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.link_fault import Link, LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
-_MORE_TIME = Remedy(
+_MORE_TIME = Advice(
     "increase --timeout, or check {} and {} for the cause", ("status",), ("faults",)
 )
 _REQUEST_TIMEOUT_S = 0.5
@@ -189,7 +188,7 @@ def check_seen(nodes: AdminClient, member: str, liveness: str) -> Unmet | None:
     wrong = {name: state for name, state in others.items() if state != liveness}
     reason = summarize_list(f"{name} sees {member} as {state}" for name, state in wrong.items())
     if liveness == "suspect" and "down" in wrong.values():
-        too_late = Remedy(
+        too_late = Advice(
             "{name} has already gone from suspect to down; wait for `'seen {name}=down'` "
             "instead, or see {} for the difference",
             ("gossip", "--explain"),
@@ -249,7 +248,7 @@ def check_membership_stable(
     if any(response.pending for response in responses.values()):
         return Unmet("a membership change is in progress", awaits_streaming=True)
     if gone := [name for name, response in responses.items() if response.removed]:
-        hint = Remedy("run {} to stop the nodes that have left", ("up",))
+        hint = Advice("run {} to stop the nodes that have left", ("up",))
         return Unmet(f"{summarize_list(gone)} left the cluster without being stopped", hint)
     if unclean := [name for name, response in responses.items() if not response.clean]:
         return Unmet(f"{summarize_list(unclean)} may still hold data for other nodes")

@@ -28,10 +28,10 @@ from kvctl.processes.discovery import (
     terminate_processes,
     wait_for_state,
 )
-from kvctl.text.escaping import shell_join, shell_quote
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import StoreError
+from kvctl_node.shell_quoting import shell_join, shell_quote
 
 _EXIT_TIMEOUT_S = 5.0
 """How long to wait for a node to exit after its directory moves, which it detects in a second."""

@@ -25,8 +25,8 @@ from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sort_names, summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
 from kvctl_node.protocol.admin_messages import CHANGES
@@ -145,7 +145,7 @@ def wait_until_ready(
         missing += timeout_clause(directory)
     raise WaitTimeoutError(
         f"cluster {config.name!r} {problem}: {missing}",
-        hint=Remedy(
+        hint=Advice(
             "run {}, {} and {} for details, or {} to check for injected faults",
             ("status",),
             ("doctor",),

@@ -13,9 +13,9 @@ import psutil
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths.process_info import process_arguments
 from kvctl.processes.discovery import NODE_MODULE, ProcessIdentity, module_options
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import describe_outdated_nodes
 from kvctl_node import VERSION
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.codec import PEER_PROTOCOL_VERSION
 
 RELEASE_ARGUMENTS = ("--version", VERSION, "--protocol", str(PEER_PROTOCOL_VERSION))
@@ -46,7 +46,7 @@ def reject_other_releases(processes: Mapping[str, ProcessIdentity]) -> None:
         raise ClusterUnreachableError(
             f"{describe_outdated_nodes(others)}, but the installed version is {VERSION}; nothing "
             "was changed",
-            hint=Remedy(
+            hint=Advice(
                 "run {} to switch all nodes to {version}, then try again",
                 ("restart", "--all"),
                 version=VERSION,

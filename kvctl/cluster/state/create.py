@@ -22,8 +22,8 @@ from kvctl.errors import AlreadyRunningError, ContradictionError, HomeError, Por
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
 from kvctl.processes.ports import assigned_ports, check_ports, find_ports
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, TimingConfig
 from kvctl_node.config.sections import default_durability
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
@@ -60,7 +60,7 @@ def adopt_copy(state: LockedState) -> str:
         raise AlreadyRunningError(
             f"{directory.path} is a copy of another cluster directory and has running nodes: "
             f"{summarize_list(running)}",
-            hint=Remedy(
+            hint=Advice(
                 "run {}, then {}", ("-c", directory.name, "down"), ("-c", directory.name, "up")
             ),
         )
@@ -180,7 +180,7 @@ def _apply_startup_settings(state: LockedState, options: UpOptions) -> tuple[str
     if is_running and options.durability and chosen != current:
         raise ContradictionError(
             f"cluster {state.config.name!r} is running with --durability {current}, not {chosen}",
-            hint=Remedy(
+            hint=Advice(
                 "run {} and restart the nodes to change it",
                 ("config", "set", f"durability={chosen}"),
             ),

@@ -38,6 +38,7 @@ from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
+from kvctl_node.advice import Advice
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.config.permissions import hint_if_denied, is_missing
 
@@ -259,7 +260,9 @@ class Registry:
 
     def _unusable_error(self, error: Exception) -> RegistryError | LockedError:
         problem = f"cannot use registry {self.path}: {error}"
-        rebuild = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
+        rebuild = Advice(
+            "run {} to rebuild the registry from the cluster directories", ("doctor", "--fix")
+        )
         code = _result_code(error)
         if code == sqlite3.SQLITE_BUSY:
             return LockedError(problem, hint="close the program that has the file open, and retry")

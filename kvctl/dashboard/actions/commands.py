@@ -48,10 +48,11 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import check_names, expand_selectors
 from kvctl.engine.startup import wait_for_response
 from kvctl.health.multi_dc_quorum import MultiDcQuorum
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import ignored_quorums_note
+from kvctl_node.advice import Advice
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
@@ -271,7 +272,7 @@ def _put(_: ClusterView, line: CommandLine) -> Action:
     if value == b"-":
         raise InvalidRequestError(
             "the dashboard cannot read a value from standard input",
-            hint=Remedy("run {} in a shell", ("put", "KEY", "-")),
+            hint=Advice("run {} in a shell", ("put", "KEY", "-")),
         )
     return write_key(line, fsdecode(value))
 
@@ -403,10 +404,9 @@ def _key_command(name: str, summary: str, shell_option: str, needs: Capability) 
                 return f"app.inspect({key!r})"
         raise InvalidRequestError(
             f"`{name}` takes exactly one key here",
-            hint=Remedy(
-                f"for {shell_option}, run {{}} in a shell",
-                name.split(),
-                lead="put `--` before a key that starts with a dash",
+            hint=Advice.join(
+                "put `--` before a key that starts with a dash",
+                Advice(f"for {shell_option}, run {{}} in a shell", name.split()),
             ),
         )
 

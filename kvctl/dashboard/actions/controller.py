@@ -41,9 +41,9 @@ from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.problems import join_clauses
-from kvctl.text.escaping import shell_join
+from kvctl_node.advice import Advice
 from kvctl_node.errors import StoreError
+from kvctl_node.shell_quoting import shell_join
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
@@ -321,7 +321,7 @@ class EngineActionRunner:
             self.submit(result.follow_up._replace(on_done=action.on_done))
         else:
             undo = "press U to undo" if result.undo is not None and not is_undo else ""
-            hint = join_clauses((result.hint, undo))
+            hint = Advice.join(result.hint, undo)
             self._status.show(result.message, OK, hint, action.words, page_hint=result.page_hint)
             self._status.withdraw_when_over(lambda: result.is_in_effect(self._monitor.view))
             self._repaint()

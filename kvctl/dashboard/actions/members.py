@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from kvctl.cli.context import WAIT_TIMEOUT_S
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
-from kvctl.client.outcome import has_cause
 from kvctl.dashboard.actions.action import (
     Action,
     ActionResult,
@@ -23,8 +22,9 @@ from kvctl.dashboard.actions.action import (
 from kvctl.engine import change_request as wanted
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.plan_text import describe_moves
-from kvctl.text.command_hints import Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
+from kvctl_node.advice import Advice
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import PlanAnswer
 from kvctl_node.protocol.client_messages import FailureCause
@@ -83,12 +83,11 @@ def decommission(node: str) -> Action:
         try:
             return plan.perform(engine)
         except UnavailableError as error:
-            if has_cause(error, FailureCause.LEAVING_NODE_STOPPED):
+            if error.cause == FailureCause.LEAVING_NODE_STOPPED:
                 # The node's hint suggests --lost, which the prompt does not accept.
-                remedy = Remedy(
-                    "to force-remove it, run {} in a shell",
-                    ("node", "rm", node, "--lost"),
-                    lead=f"type `:start {node}` so that it can hand off its data",
+                remedy = Advice.join(
+                    f"type `:start {node}` so that it can hand off its data",
+                    Advice("to force-remove it, run {} in a shell", ("node", "rm", node, "--lost")),
                 )
                 raise UnavailableError(error.message, remedy) from error
             raise

@@ -11,7 +11,7 @@ from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.key_requests import ChangedMeanwhileError
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
-from kvctl.engine.problems import join_clauses
+from kvctl_node.advice import Advice
 from kvctl_node.errors import StoreError
 
 UNDO_MAX = 50
@@ -68,7 +68,7 @@ class UndoStack:
             self.discard(change)
             self._status.show(error.message, BAD, self._next_hint)
             return
-        hint = join_clauses((self._status.shell.advice(error._advice), "press U to try again"))
+        hint = Advice.join(error.advice, "press U to try again")
         self._status.show_error(StoreError(f"undo failed: {error.message}", hint))
         if change.has_undo_failed:
             self._offer_older(change)

@@ -111,7 +111,7 @@ class LinkDialog(Dialog[Sequence[str]]):
             rows = self._shell.heading(self._command(), width=COMMAND_WIDTH)
             lines = [Text(row, "bold") for row in rows]
         except StoreError as error:
-            hint = self._shell.advice(error._advice)
+            hint = self._shell.advice(error.advice)
             lines = [Text(error.message, BAD), *([Text(hint, DIM)] if hint else [])]
         view = self._view()
         return [*lines, *fault_lines(view.faults.values(), view.nodes, "active:")]

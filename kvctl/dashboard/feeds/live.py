@@ -138,7 +138,7 @@ class LiveFeed:
                     if events.was_reset:
                         self._resets += 1
         except StoreError as error:
-            raise FeedError(error.message, error._advice) from error
+            raise FeedError(error.message, error.advice) from error
 
     async def _observe(self, config: ClusterConfig, events: EventReader, sink: Sink) -> None:
         """Observe the nodes in `config` until they change or the cluster is reset."""

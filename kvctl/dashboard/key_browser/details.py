@@ -14,11 +14,11 @@ from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, condition_style
 from kvctl.health.node_states import Condition
 from kvctl.schemas.cluster import PlaceDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import sorted_by_name
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import NodeEvent
 
@@ -111,7 +111,9 @@ def _versions(
             text = sibling.value[:VALUE_BYTES_MAX].decode("utf-8", "backslashreplace")
             yield from (Text(f"  {line}") for line in text.split("\n"))
             if len(sibling.value) > VALUE_BYTES_MAX:
-                hint = Remedy("run {} for the complete value", ("get", "KEY"), lead="truncated")
+                hint = Advice.join(
+                    "truncated", Advice("run {} for the complete value", ("get", "KEY"))
+                )
                 yield Text(f"  ({shell.advice(hint)})", DIM)
 
 

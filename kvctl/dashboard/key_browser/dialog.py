@@ -55,7 +55,8 @@ from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.text.command_hints import NO_WILDCARDS, command_arguments
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import Hint, StoreError
+from kvctl_node.advice import Hint
+from kvctl_node.errors import StoreError
 
 _PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "
 _TOO_MANY_KEYS = "too many keys, so any page may omit some"
@@ -244,7 +245,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
                 except Exception as exception:  # noqa: BLE001 - reported to the user
                     error = as_store_error(exception)
                     explain_timeout(error, view_at_start, self._monitor.view)
-                    self._report(error.message, BAD, error._advice)
+                    self._report(error.message, BAD, error.advice)
                     self._has_outage_error = isinstance(error, OUTAGE_ERRORS)
                 self._redraw()
 

@@ -17,7 +17,7 @@ from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -101,5 +101,5 @@ def editable_text(result: GetResult) -> str:
         return value.decode("utf-8")
     except UnicodeDecodeError as error:
         raise InvalidRequestError(
-            "cannot edit a binary value", hint=Remedy("run {} in a shell", ("put", "KEY", "-"))
+            "cannot edit a binary value", hint=Advice("run {} in a shell", ("put", "KEY", "-"))
         ) from error

@@ -5,7 +5,7 @@ type and its expiry, and concurrent updates are not overwritten.
 """
 
 from kvctl.client import GetResult, KeyValueClient, PutResult
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.causality.crdt import parse_integer
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
@@ -22,7 +22,7 @@ def editable_content(result: GetResult) -> bytes:
     if any(not element or b"\n" in element for element in result.elements):
         raise InvalidRequestError(
             "cannot edit a set with an empty or multi-line element",
-            hint=Remedy(
+            hint=Advice(
                 "run {} or {} in a shell",
                 ("set", "add", "KEY", "ELEMENT"),
                 ("set", "rm", "KEY", "ELEMENT"),

@@ -2,7 +2,7 @@
 
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.text.command_hints import JoinedHints
+from kvctl_node.advice import Advice
 from kvctl_node.errors import IndeterminateError, StoreError
 
 DETECTION_HINT = "the nodes must first detect the partition, which takes a few seconds"
@@ -15,7 +15,7 @@ def explain_timeout(error: StoreError, sent: ClusterView, failed: ClusterView) -
     """
     is_new = bool(failed.assessment.links.cut - sent.assessment.links.cut)
     if isinstance(error, IndeterminateError) and (is_new or _has_undetected_cut(sent)):
-        error.hint = JoinedHints(DETECTION_HINT, error._advice)
+        error.advice = Advice.join(DETECTION_HINT, error.advice)
 
 
 def _has_undetected_cut(view: ClusterView) -> bool:

@@ -24,7 +24,7 @@ from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.key_hints import Key, to_bindings
 from kvctl.manual.pages import section
-from kvctl_node.errors import Hint
+from kvctl_node.advice import Hint
 
 if TYPE_CHECKING:
     from kvctl.dashboard.actions.action import Action
@@ -155,7 +155,7 @@ class Page(Container):
     def on_lookup_failed(self, error: "StoreError") -> None:
         """Report that the last `lookup` failed, unless the user has moved to another page."""
         if self.host.page is self:
-            self.host.show_status(error.message, BAD, error._advice)
+            self.host.show_status(error.message, BAD, error.advice)
 
     @property
     def offered_keys(self) -> tuple[Key, ...]:

@@ -25,7 +25,6 @@ from kvctl.dashboard.model.sibling_clocks import (
 )
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.status_messages import RUN_IN_SHELL
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.conflict_guide import introduction_lines, resolution_lines
 from kvctl.dashboard.widgets.divergent_text import (
@@ -44,6 +43,7 @@ from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import SiblingCreated, SiblingsSettled, types_by_kind
 
@@ -426,8 +426,9 @@ class ConflictsPage(Page):
             return
         if not all(version.is_complete_text for version in conflict.versions):
             words = command_arguments("resolve", [conflict.key], ["--merge", "CMD"])
+            hint = Advice("run this command in a shell", words)
             self.show_message(
-                "cannot edit this key: a sibling is too long or is not text", RUN_IN_SHELL, words
+                "cannot edit this key: a sibling is too long or is not text", hint, words
             )
             return
 

@@ -39,7 +39,7 @@ from kvctl.dashboard.widgets.sorted_table import HeadTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.engine.reports import describe_unavailable
 from kvctl.manual.pages import section
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 
 RING_SLICES = 512
@@ -134,7 +134,9 @@ def _caveats(view: SurveyedView, shell: ShellCommands) -> list[Text]:
     lines = [Text(describe_unavailable(outage), BAD) for outage in outages]
     if len(lines) > OUTAGE_LINES_MAX:
         more = len(lines) - OUTAGE_LINES_MAX + 1
-        summary = Remedy("see {}", ("status",), lead=f"{more} more keyspaces are unavailable")
+        summary = Advice.join(
+            f"{more} more keyspaces are unavailable", Advice("see {}", ("status",))
+        )
         lines[-more:] = [Text(shell.advice(summary), BAD)]
     return [*lines, *([Text(survey.caveat)] if survey.caveat else [])]
 

@@ -341,7 +341,7 @@ class TimelinePage(Page):
                 write_new_file(stem, suffix, content) for suffix, content in texts.items()
             )
         except HomeError as error:
-            self.show_message(error.message, error._advice)
+            self.show_message(error.message, error.advice)
         else:
             message = f"exported {pluralize(len(entries), 'row')} to {text}, {svg} and {log}"
             self.show_message(message, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")

@@ -6,8 +6,8 @@ from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, EMPTY, FULL, OK, SEPARATOR, WARN
 from kvctl.dashboard.widgets.node_rows import format_age
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 
 GAUGE_WIDTH = 25
 
@@ -21,7 +21,9 @@ def autoscale_lines(status: AutoscaleDocument, node_count: int, shell: ShellComm
         f": {pluralize(node_count, 'node')}, min {status.min}, max {status.max}",
     )
     if not status.running:
-        remedy = Remedy("run {} to restart it", ("up",), lead="the autoscaler is not running")
+        remedy = Advice.join(
+            "the autoscaler is not running", Advice("run {} to restart it", ("up",))
+        )
         return [summary, Text(shell.advice(remedy), BAD)]
     if status.age_ms is None:
         return [summary, Text("the autoscaler has not sampled the load yet", DIM)]

@@ -24,8 +24,8 @@ from kvctl.dashboard.widgets.node_rows import format_age, format_onset
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line, last_size
 from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.problems import Severity, join_clauses
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import format_names
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 
 _AGE_WIDTH = 4
@@ -178,7 +178,7 @@ def fault_lines(
         reserved = 1 if index + 1 < len(entries) else 0  # for the line that counts the rest
         if index > 0 and len(lines) + len(block) + reserved > height:
             hidden = format_names(entry.subject for entry in entries[index:] if entry.subject)
-            source = shell.advice(Remedy(" in {}", ("status",)))
+            source = shell.advice(Advice(" in {}", ("status",)))
             return [*lines, Text(f"and {len(entries) - index} more{source}: {hidden}")]
         lines += block
     return lines

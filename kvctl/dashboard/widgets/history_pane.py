@@ -14,7 +14,7 @@ from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 
 ENTRIES_MAX = 100
 _TIME_WIDTH = len("12:00:07  ")
@@ -56,7 +56,7 @@ class HistoryPane(VerticalScroll):
         self._history, self._painted = history, (history, now, empty, width, is_held)
         lines = [Text(f"The history can be incomplete: {note}.", DIM) for note in history.notes]
         if (omitted := len(history.entries) - ENTRIES_MAX) > 0:
-            remedy = Remedy(f"Run {{}} for the {omitted:,} earlier entries.", ("why", "KEY"))
+            remedy = Advice(f"Run {{}} for the {omitted:,} earlier entries.", ("why", "KEY"))
             advice = shell.advice(remedy)
             lines.append(Text(advice or f"{omitted:,} earlier entries are not shown.", DIM))
         for at_ms, facts in history.entries[-ENTRIES_MAX:]:

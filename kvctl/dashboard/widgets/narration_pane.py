@@ -61,14 +61,19 @@ class Narration:
         self.earlier_steps: list[tuple[str, tuple[Text, ...]]] = []
         """The title and lines of each step before the current one."""
         self.subject = Subject()
-        self.hint = RUNNING_HINT
-        """The hint shown next to the title."""
+        self.is_waiting = False
+        """Whether the narrator is waiting for the user to continue."""
         self.is_finished = False
         """Whether the last step is on display, so that quitting interrupts nothing."""
         self.has_failed = False
         """Whether the narrator has failed and will add nothing more."""
         self._continued = threading.Event()
         self._closed = threading.Event()
+
+    @property
+    def hint(self) -> str:
+        """The hint shown next to the title."""
+        return "q quit" if self.is_finished else CONTINUE_HINT if self.is_waiting else RUNNING_HINT
 
     @property
     def is_closed(self) -> bool:
@@ -82,9 +87,9 @@ class Narration:
     def wait_for_reader(self) -> None:
         """Wait until the user has read the current step, unless it is empty."""
         if self.lines:
-            self.hint = CONTINUE_HINT
+            self.is_waiting = True
             self._continued.wait()
-            self.hint = RUNNING_HINT
+            self.is_waiting = False
         self.pause(0)
         self._continued.clear()
 
@@ -104,7 +109,7 @@ class Narration:
 
     def proceed(self) -> None:
         """Let the narrator continue to the next step, if it is waiting."""
-        if self.hint == CONTINUE_HINT:
+        if self.is_waiting:
             self._continued.set()
 
     def close(self) -> None:

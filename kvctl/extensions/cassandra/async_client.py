@@ -22,9 +22,9 @@ from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.cassandra.process_owner import ProcessOwner
 from kvctl.extensions.cassandra.scan_query import ScanQuery, scan_query
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.data_centers import Quorum
-from kvctl_node.errors import Hint, InvalidRequestError, StoreError
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.extensions.cassandra.client import CassandraClient
@@ -199,10 +199,10 @@ class AsyncCassandraClient(AsyncClient):
         raise _only_built_in("reset_after_fork", "create a new client in the child process")
 
     async def status(self, node: str, *, timeout_s: float | None = None) -> NoReturn:
-        raise _only_built_in("status", Remedy("run {}", ("status",)))
+        raise _only_built_in("status", Advice("run {}", ("status",)))
 
     async def describe(self, *, via: str | None = None) -> NoReturn:
-        raise _only_built_in("describe", Remedy("run {}", ("ring",)))
+        raise _only_built_in("describe", Advice("run {}", ("ring",)))
 
     async def set_quorum(self, *, r: int, w: int, mode: str, nodes: Sequence[str] = ()) -> NoReturn:
         raise _only_built_in("set_quorum", "pass `r` or `w` to each request")

@@ -73,7 +73,7 @@ class Connection:
             except UnavailableError as error:
                 raise ClusterUnreachableError(
                     f"cannot connect to Cassandra: {error.message}",
-                    hint=error._advice or "check the address, and that the node is running",
+                    hint=error.advice or "check the address, and that the node is running",
                 ) from error
             self.owner.claim()
             # Otherwise, one node that hangs would delay every statement's first use.

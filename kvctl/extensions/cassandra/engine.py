@@ -13,10 +13,10 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability, UnsupportedError, describe_usage
 from kvctl.extensions.targets.fault_schedule import FaultKind
 from kvctl.extensions.targets.registry import open_target, require_cassandra_driver
-from kvctl.text.command_hints import Remedy, Words
 from kvctl.text.node_names import summarize_list
 from kvctl.text.store_url import StoreUrl, parse_url, printable_url
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.advice import Advice, Hint, Words
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -116,21 +116,21 @@ class CassandraEngine(Engine):
             return f"run `kvctl dump > FILE` to export the records, or `{snapshot}` for each node"
         if usage == ("restore",):
             load = ("load", "DIR/records.jsonl.gz")
-            return Remedy("run {} to import the records of a backup", load)
+            return Advice("run {} to import the records of a backup", load)
         if usage == ("ring", "--compare"):
-            return Remedy(
+            return Advice(
                 "the comparison needs the built-in engine's table of token ranges; run {} to see "
                 "how even Cassandra's tokens are",
                 ("ring",),
             )
         if usage[-1] == "--dry-run":
-            return Remedy(
+            return Advice(
                 "the prediction models the built-in engine; once the fault is active, run {} to "
                 "see which quorums are missing",
                 ("status",),
             )
         if usage == ("update",):
-            return Remedy(
+            return Advice(
                 "use {}, which is safe only if every write to the key is conditional (see {})",
                 ("put", "KEY", "NEW", "--if-value", "OLD"),
                 ("help", "cassandra", "conditional", "writes"),

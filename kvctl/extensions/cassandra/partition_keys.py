@@ -15,7 +15,7 @@ from uuid import UUID
 from cassandra.cqltypes import DecimalType
 from cassandra.marshal import varint_pack
 
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 KeyTypes = tuple[str, ...]
@@ -98,5 +98,5 @@ def _encode_column(text: str, cql_type: str) -> bytes:
     except (ValueError, ArithmeticError, TypeError, struct.error) as error:
         raise InvalidRequestError(
             f"invalid {cql_type} value {text!r} in the partition key",
-            hint=Remedy("see {} for the syntax of partition keys", ("help", "cassandra-reference")),
+            hint=Advice("see {} for the syntax of partition keys", ("help", "cassandra-reference")),
         ) from error

@@ -42,7 +42,7 @@ from kvctl.extensions.targets.cassandra.statements import (
 )
 from kvctl.extensions.targets.cassandra.target import level_for_quorum
 from kvctl.extensions.targets.cassandra.ttl import TTL_COLUMNS, ttl_until
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum, quorum_size
 from kvctl_node.errors import InvalidRequestError, TooLargeError, UnavailableError
 
@@ -284,6 +284,6 @@ class RecordTable:
 def _unreachable_error(message: str, via: str | None = None) -> ClusterUnreachableError:
     return ClusterUnreachableError(
         message if via is None else f"cannot connect to {via}",
-        hint=Remedy("run {} to see the state of each node", ("status",)),
+        hint=Advice("run {} to see the state of each node", ("status",)),
         nodes=() if via is None else (via,),
     )

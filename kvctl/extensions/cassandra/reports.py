@@ -16,7 +16,7 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
 from kvctl.schemas.cluster import BeliefDocument, UnavailableKeyspace
 from kvctl.schemas.replication import HintFilesDocument, HintFilesRow
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 
 
 def cluster_status(
@@ -126,7 +126,7 @@ def require_table(snapshot: ClusterSnapshot, field: str) -> None:
     if not any(node.responded for node in nodes):
         raise ClusterUnreachableError(
             "no node is responding",
-            hint=Remedy("run {} to see the state of each node", ("status",)),
+            hint=Advice("run {} to see the state of each node", ("status",)),
         )
     if all(getattr(node, field) is None for node in nodes):
         table = {"gossip": "gossip_info", "hints": "pending_hints"}[field]

@@ -14,8 +14,8 @@ from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.extensions.cassandra.availability import gossip_group
 from kvctl.extensions.cassandra.reports import require_table
 from kvctl.extensions.cassandra.snapshot import ClusterSnapshot
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.link_fault import Link
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ def wait_for(inspector: Inspector, text: str, cut_links: CutLinks, *, timeout_s:
         if now_s - started_s >= timeout_s:
             raise WaitTimeoutError(
                 f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
-                hint=Remedy(
+                hint=Advice(
                     "increase --timeout, or check {} and {} for the cause", ("status",), ("gossip",)
                 ),
             )
@@ -83,7 +83,7 @@ def _parse(text: str) -> Condition:
     if text.strip() == "converged":
         raise UnsupportedError(
             "cannot wait for 'converged': Cassandra does not support comparing replicas over CQL",
-            hint=Remedy("use {} and {}", ("wait", "ready"), ("wait", "hints=0")),
+            hint=Advice("use {} and {}", ("wait", "ready"), ("wait", "hints=0")),
         )
     return {"ready": check_ready, "noticed": check_noticed}.get(text.strip(), check_no_hints)
 

@@ -58,8 +58,8 @@ from kvctl.extensions.targets.target import EVENTUAL_GUARANTEES
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
-from kvctl.text.command_hints import Remedy
 from kvctl.text.install_hints import extra_hint
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 PROGRESS_INTERVAL_S = 2.0
@@ -168,7 +168,7 @@ def check(
     if out is not None:
         check_directory_path(out, "pass a directory to --out; kvctl creates it if necessary")
     for recorded in filter(None, (replay, analyse)):
-        check_directory_path(recorded, Remedy("pass a directory created by {}", ("check", "--out")))
+        check_directory_path(recorded, Advice("pass a directory created by {}", ("check", "--out")))
     if any((replay, analyse, import_)):
         _reject_changes(run, is_redefined=bool(replay and (workload or demand)))
     if analyse is not None or import_ is not None:
@@ -230,7 +230,7 @@ def _build_plan(
     if cluster is not None and not is_per_request and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
             "-r and -w cannot be used with -c",
-            hint=Remedy(
+            hint=Advice(
                 "to change the quorums of a running cluster, use {}", ("config", "set", "r=2")
             ),
         )

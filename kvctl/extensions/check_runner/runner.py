@@ -188,7 +188,7 @@ def _start(engine: BuiltinEngine, options: UpOptions) -> None:
     except (NodeStartError, WaitTimeoutError) as error:
         raise UndecidedError(
             f"the cluster failed to start, so nothing was checked: {error.message}",
-            hint=error._advice,
+            hint=error.advice,
         ) from error
 
 

@@ -29,7 +29,7 @@ from kvctl.extensions.targets.base import (
     decode_key,
     encode_key,
 )
-from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.connect_errors import PERMISSION_DENIED
 from kvctl.extensions.targets.registry import open_target
 from kvctl.extensions.targets.target import DEFAULT_OPTIONS, RequestOptions, Target
 from kvctl_node.config.data_centers import Quorum
@@ -257,7 +257,7 @@ class StoreClient:
                         continue
                     yield record
             except StoreError as error:
-                if error.hint == PERMISSION_HINT and not text:
+                if error.cause == PERMISSION_DENIED and not text:
                     error.hint += ", or give a key prefix if the user can read only some keys"
                 raise
 

@@ -7,6 +7,8 @@ from kvctl.text.store_url import LOGIN_HINT, StoreUrl
 from kvctl_node.errors import UnavailableError
 
 PERMISSION_HINT = "grant the permissions that `kvctl help records permissions` lists"
+PERMISSION_DENIED = -1
+"""The `cause` of an external store's denial. No `FailureCause` has this value."""
 _CLOSED = "reset by peer|closed|broken pipe|EOF|BadStatusLine"
 _TIMED_OUT = "timeout|timed out"
 _TLS_HINTS = {

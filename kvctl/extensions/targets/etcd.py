@@ -23,7 +23,7 @@ import msgspec
 
 from kvctl.extensions.check.guarantees import Guarantee
 from kvctl.extensions.targets.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
-from kvctl.extensions.targets.connect_errors import PERMISSION_HINT, diagnose
+from kvctl.extensions.targets.connect_errors import PERMISSION_DENIED, PERMISSION_HINT, diagnose
 from kvctl.extensions.targets.process_faults import ExternalTarget
 from kvctl.extensions.targets.tls import tls_context
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, split_server, without_secrets
@@ -54,7 +54,7 @@ REJECTION_MESSAGES: Final = STALE_LOGIN_MESSAGES | {
 LOGINS_MAX = 100
 """The number of times that one request may log in again within its timeout."""
 _AUTH_DISABLED = "etcdserver: authentication is not enabled"
-_PERMISSION_DENIED = "etcdserver: permission denied"
+_DENIAL_MESSAGE = "etcdserver: permission denied"
 
 
 class RefusedError(UnavailableError):
@@ -134,9 +134,10 @@ class EtcdConnection:
             pass  # The body may come from a proxy; report it verbatim.
         shown = without_secrets(message, self._password, self._token)
         summary = f"{self._server} returned HTTP {response.status}: {shown}"
+        cause = PERMISSION_DENIED if message == _DENIAL_MESSAGE else 0
         if not is_rejection(code, message):
-            raise UnavailableError(summary, hint=_rejection_hint(message))
-        refusal = RefusedError(summary, hint=_rejection_hint(message))
+            raise UnavailableError(summary, _rejection_hint(message), cause=cause)
+        refusal = RefusedError(summary, _rejection_hint(message), cause=cause)
         refusal.reason = message
         raise refusal
 
@@ -145,7 +146,7 @@ class EtcdConnection:
 
 
 def _rejection_hint(message: str) -> str:
-    if message == _PERMISSION_DENIED:
+    if message == _DENIAL_MESSAGE:
         return PERMISSION_HINT
     if "CommonName" in message:
         return "use a password and a client certificate without a CN, as etcd's JSON API requires"
@@ -153,7 +154,7 @@ def _rejection_hint(message: str) -> str:
 
 
 def _is_denial(error: UnavailableError) -> bool:
-    return isinstance(error, RefusedError) and error.reason == _PERMISSION_DENIED
+    return isinstance(error, RefusedError) and error.cause == PERMISSION_DENIED
 
 
 def _not_etcd_error(server: str) -> UnavailableError:
@@ -290,7 +291,7 @@ class EtcdStore(Store):
                 raise  # The connection is still usable.
             except UnavailableError as error:
                 self._fail_over()
-                raise failure(error.message, hint=error._advice) from error
+                raise failure(error.message, hint=error.advice) from error
             except (OSError, HTTPException) as error:
                 self._fail_over()
                 raise failure(f"the request to {server} failed: {error!r}") from error

@@ -15,7 +15,7 @@ from kvctl.extensions.targets.base import encode_key
 from kvctl.extensions.targets.client_adapter import THREADS_MAX, StorePending
 from kvctl.schemas.data import DefinitionDocument
 from kvctl.terminal.output import Table, escape_line
-from kvctl.text.command_hints import JoinedHints, Remedy, command_arguments
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry
 from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
@@ -23,6 +23,7 @@ from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.outage import OutageDetector
 from kvctl.transfer.writes.record_queue import RecordQueue
 from kvctl.transfer.writes.typed_records import unsupported_type
+from kvctl_node.advice import Advice
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
@@ -153,11 +154,11 @@ class ExternalLoader(Loader):
     def _merge_siblings(self, record: LoadedRecord) -> bytes:
         """Return a record's merged value. Raises `InvalidRequestError` without `--merge`."""
         if self._merge is None:
-            resolve = Remedy("run {} first", command_arguments("resolve", [record.key]))
+            resolve = Advice("run {} first", command_arguments("resolve", [record.key]))
             raise InvalidRequestError(
                 f"the record has {len(record.versions)} siblings, but the target store holds only "
                 "one value per key",
-                hint=JoinedHints(resolve, "pass --merge", separator=", or "),
+                hint=Advice.join(resolve, "pass --merge", separator=", or "),
             )
         values = ((value is None, *encode_value(value)) for value in record.versions)
         documents = (

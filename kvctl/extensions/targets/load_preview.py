@@ -5,11 +5,10 @@ from collections import Counter
 
 from kvctl.extensions.targets.cassandra.ttl import PORTABLE_EXPIRY_MS_MAX, TTL_S_MAX
 from kvctl.terminal.output import Output
-from kvctl.text.command_hints import Remedy
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord, quote_text
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.causality.dvvset import ValueType
-from kvctl_node.errors import Hint
 
 _SIBLINGS, _MIXED, _COUNTER, _SET, _INVALID = (
     "{} with siblings",
@@ -22,13 +21,13 @@ _LONG_TTL = "{} with a TTL of more than 20 years"
 _EXPIRY_HINT = "lower the field `expires_ms`, or remove it to store the value permanently"
 _HINTS: dict[str, Hint] = {
     _LONG_TTL: _EXPIRY_HINT,
-    _SIBLINGS: Remedy(
+    _SIBLINGS: Advice(
         "in the source cluster, list them with {} and run {} on each, or pass `--merge "
         "CMD` to merge them during the load",
         ("conflicts",),
         ("resolve", "KEY"),
     ),
-    _MIXED: Remedy(
+    _MIXED: Advice(
         "in the source cluster, run {} on each; --merge does not apply", ("resolve", "KEY")
     ),
     _COUNTER: "to store each total as a plain value, rename the field `total` to `value`; "
@@ -97,7 +96,7 @@ class LoadPreview:
             if isinstance(record, LoadedRecord):
                 example, hint = f"key {quote_text(record.key)}", _HINTS[reason]
             else:
-                example, hint = record.message, record._advice
+                example, hint = record.message, record.advice
             records = reason.format(pluralize(count, "record"))
             out.warn(f"would reject {records}, first on line {line}: {example}", hint)
         if self._late_expiries:

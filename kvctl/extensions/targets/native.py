@@ -24,7 +24,7 @@ from kvctl.extensions.targets.target import (
     FaultLifecycle,
     Target,
 )
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError
 
@@ -121,7 +121,7 @@ class KvctlTarget(Target):
         if linearizable and not config.linearizable:
             raise InvalidRequestError(
                 f"cluster {cluster.name!r} has no linearizable keys",
-                hint=Remedy(
+                hint=Advice(
                     "create a cluster with {}, or check a temporary cluster instead",
                     ("up", "--linearizable", "PREFIX"),
                 ),
@@ -212,7 +212,7 @@ class KvctlTarget(Target):
             raise UndecidedError(
                 f"the reads at the end of the check require every node, but {', '.join(stopped)} "
                 f"{'is' if len(stopped) == 1 else 'are'} stopped",
-                hint=Remedy("run {}, then repeat the check", ("start", *stopped)),
+                hint=Advice("run {}, then repeat the check", ("start", *stopped)),
             )
 
 

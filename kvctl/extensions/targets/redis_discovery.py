@@ -13,9 +13,9 @@ from redis.exceptions import AuthenticationError, NoPermissionError, ResponseErr
 
 from kvctl.extensions.targets.redis_clients import NAME_MISMATCHES, connect, open_client
 from kvctl.extensions.targets.redis_errors import DRIVER_ERRORS, find_cause, unavailable_error
-from kvctl.text.escaping import shell_join
 from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import UnavailableError
+from kvctl_node.shell_quoting import shell_join
 
 Members = dict[str, dict[str, Any]]
 """The reply to `CLUSTER NODES`, by the IP:PORT of each member."""
@@ -153,5 +153,5 @@ def _verify_certificate(master: str, url: StoreUrl) -> None:
         if not (cause := find_cause(error, ssl.SSLCertVerificationError)):
             return
         if cause.verify_code in NAME_MISMATCHES:
-            error.hint = "set its cluster-announce-hostname to a name that its certificate lists"
+            error.advice = "set its cluster-announce-hostname to a name that its certificate lists"
         raise

@@ -14,7 +14,7 @@ from redis.exceptions import (
     TimeoutError,
 )
 
-from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.connect_errors import PERMISSION_DENIED, PERMISSION_HINT
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, without_secrets
 from kvctl_node.errors import UnavailableError
 
@@ -51,7 +51,9 @@ def unavailable_error(summary: str, error: BaseException, url: StoreUrl) -> Unav
     """Return the error for a request that was definitely not applied, and redact `error`."""
     # The cluster client reports a denied `CLUSTER SLOTS` as "Cluster mode is not enabled".
     if denial := find_cause(error, NoPermissionError):
-        return UnavailableError(f"{summary}: {redact(denial, url)}", hint=PERMISSION_HINT)
+        return UnavailableError(
+            f"{summary}: {redact(denial, url)}", PERMISSION_HINT, cause=PERMISSION_DENIED
+        )
     needs_login = isinstance(error, AuthenticationError) or "Authentication required" in str(error)
     hint = LOGIN_HINT if needs_login else ""
     return UnavailableError(f"{summary}: {redact(error, url)}", hint=hint)

@@ -112,7 +112,7 @@ def _open_drawn(
     """Return the converter for a drawn table, and its data rows."""
     number, text = drawing.header
     if error := encoding_error(text):
-        raise InvalidRequestError(f"line {number}: {error.message}", hint=error._advice)
+        raise InvalidRequestError(f"line {number}: {error.message}", hint=error.advice)
     drawn = DrawnRows(drawing)
     start = TableStart([drawing.header], "", options.header is not False, drawing.titles)
     table = _Table(drawn.header, start, options, report, padding="")

@@ -155,7 +155,7 @@ def _only_delimiter(line: Line, options: ReadOptions) -> str:
 def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> InvalidRequestError:
     for number, text in rows:
         if error := encoding_error(text):
-            return InvalidRequestError(f"line {number}: {error.message}", hint=error._advice)
+            return InvalidRequestError(f"line {number}: {error.message}", hint=error.advice)
     splits = [
         (number, split(text, delimiter, options))
         for number, text in rows

@@ -12,10 +12,10 @@ from collections.abc import Iterator
 
 import msgspec
 
-from kvctl.text.command_hints import Remedy
 from kvctl.transfer.formats.expiry_fields import IGNORE_TTL_HINT
 from kvctl.transfer.formats.jsonl import Fields, decode_json, from_base64
 from kvctl.transfer.formats.reader_types import InputReport, LoadedRecord, RefusedRecordError
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -44,7 +44,7 @@ class _ConsulPair(msgspec.Struct):
 _etcd_decoder = msgspec.json.Decoder(_EtcdResponse)
 _consul_decoder = msgspec.json.Decoder(_ConsulPair)
 _optional_string_decoder: msgspec.json.Decoder[str | None] = msgspec.json.Decoder(str | None)
-_LEASE_HINT = Remedy(
+_LEASE_HINT = Advice(
     "export with {} to keep the TTLs, or {ignore}",
     ("dump", "--target", "etcd://..."),
     ignore=IGNORE_TTL_HINT,

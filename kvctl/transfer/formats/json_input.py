@@ -12,7 +12,6 @@ from functools import partial
 from itertools import chain, islice
 from typing import IO
 
-from kvctl.text.escaping import shell_join
 from kvctl.text.json_stream import Fragment
 from kvctl.transfer.formats import etcd_consul_input, json_map
 from kvctl.transfer.formats.json_objects import apply_attributes, parse_object
@@ -44,6 +43,7 @@ from kvctl.transfer.formats.reader_types import (
 )
 from kvctl.transfer.formats.record_attributes import find_attributes
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join
 
 _Records = Iterable[LoadedRecord | InvalidRequestError]
 _OVERSIZED_HINT = (

@@ -54,7 +54,7 @@ def parse_map(text: bytes) -> Iterator[LoadedRecord | InvalidRequestError]:
         try:
             value = value_text(raw)
         except InvalidRequestError as error:
-            yield RefusedRecordError(key, error.message, error._advice)
+            yield RefusedRecordError(key, error.message, error.advice)
             continue
         if value is None:
             yield RefusedRecordError(key, "the value is null")

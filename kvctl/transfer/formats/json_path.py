@@ -5,10 +5,10 @@ from itertools import islice
 
 import msgspec
 
-from kvctl.text.escaping import shell_join
 from kvctl.transfer.formats.jsonl import Fields, decode_json, parse_fields
 from kvctl.transfer.formats.key_template import in_braces
 from kvctl.transfer.formats.reader_types import normalize_name, quote_names
+from kvctl_node.shell_quoting import shell_join
 
 _LISTED_DEPTH_MAX = 4
 _LISTED_PATHS_MAX = 100

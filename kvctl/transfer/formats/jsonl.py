@@ -33,7 +33,6 @@ from typing import IO, TYPE_CHECKING, Any, Literal
 import msgspec
 
 from kvctl.client.results import encode_value, plain_value
-from kvctl.text.command_hints import Remedy
 from kvctl.text.json_stream import UNCLOSED, Fragment, split_json_stream
 from kvctl.transfer.formats.expiry_fields import invalid_expiry
 from kvctl.transfer.formats.input_stream import ENCODING_HINT
@@ -45,6 +44,7 @@ from kvctl.transfer.formats.reader_types import (
     pack_types,
     with_new_dots,
 )
+from kvctl_node.advice import Advice
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.causality.crdt import parse_integer
 from kvctl_node.causality.dvvset import ValueType
@@ -64,7 +64,7 @@ _CONTENT_FIELDS = {"counter": "total", "set": "elements"}
 """The field that each data type has in place of `value`."""
 _HINT = 'write each record as {"key": "...", "value": "..."}'
 _NO_VALUE_HINT = "name the value's field with --value, or pass `--key key` to store entire objects"
-_ADDED_VALUE_HINT = Remedy(
+_ADDED_VALUE_HINT = Advice(
     "if a filter added `value` to records that had none, skip those with `jq "
     "'select(.value)'`, and change them with {} or {}",
     ("resolve",),

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from kvctl.text.escaping import shell_join
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join
 
 TEMPLATE_HINT = "to build keys from several fields, pass `--key-template '{FIELD}:{FIELD}'`"
 _EXAMPLE_CHARS_MAX = 60

@@ -8,9 +8,10 @@ from itertools import repeat
 from typing import NamedTuple
 
 from kvctl.transfer.formats.key_template import KeyTemplate
+from kvctl_node.advice import Hint
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.causality.dvvset import ValueType
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.errors import InvalidRequestError
 
 CHARS_MAX = 32 * 1024 * 1024
 """Maximum length of a line or cell. It bounds the memory that an unclosed quote can consume."""

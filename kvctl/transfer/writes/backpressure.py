@@ -25,12 +25,11 @@ from typing import TYPE_CHECKING
 
 from kvctl.client.adaptive_window import AdaptiveWindow
 from kvctl.client.batch import Batch, follow_window
-from kvctl.client.outcome import has_cause
 from kvctl.client.request import PendingPut
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import summarize_list
 from kvctl.transfer.writes.unknown_attempt import AttemptFinder
 from kvctl.transfer.writes.usable_nodes import UsableNodes
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, OverloadedError, StoreError, UnavailableError
@@ -74,12 +73,12 @@ def backlog_error(request: BatchRequest) -> IndeterminateError | None:
     return IndeterminateError(
         "the write was stored, but older versions may remain as siblings on "
         f"{summarize_list(reply.backlogged)}, where memtables are waiting to be flushed",
-        hint=Remedy("repeat this command when {} shows that all nodes accept writes", ("status",)),
+        hint=Advice("repeat this command when {} shows that all nodes accept writes", ("status",)),
     )
 
 
 def _exceeded_request_limit(error: StoreError) -> bool:
-    return has_cause(error, FailureCause.TOO_MANY_REQUESTS)
+    return error.cause == FailureCause.TOO_MANY_REQUESTS
 
 
 class Backpressure:

@@ -3,9 +3,9 @@
 from typing import TYPE_CHECKING, ClassVar
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import Hint, IndeterminateError, StoreError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client.batch_protocols import BatchRequest
@@ -23,7 +23,7 @@ class OutageDetector:
 
     symptoms: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
     """The errors that indicate an outage if many occur consecutively."""
-    hint: Hint = Remedy("check {} and {} for the cause", ("status",), ("faults",))
+    hint: Hint = Advice("check {} and {} for the cause", ("status",), ("faults",))
 
     def __init__(self, in_flight: int) -> None:
         self.consecutive_failures = 0
@@ -56,5 +56,5 @@ class OutageDetector:
         raise IndeterminateError(
             f"{self.error.message.rstrip('.')}; "
             f"{pluralize(indeterminate, 'record')} may or may not have been stored",
-            hint=JoinedHints("repeat the load when the nodes are reachable", self.error._advice),
+            hint=Advice.join("repeat the load when the nodes are reachable", self.error.advice),
         )

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 
 from kvctl.client import Batch, Pending
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.transfer.writes.backpressure import BACKPRESSURE_ERRORS, Backpressure, backlog_error
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.outage import OutageDetector, StalledError
 from kvctl.transfer.writes.record_writes import RecordWrite
 from kvctl.transfer.writes.unknown_attempt import AttemptFinder, UnknownAttempt
+from kvctl_node.advice import Advice
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ _UNSEEN = (
     "the record was stored, but a node that was not read may hold an earlier attempt, which "
     "would become a sibling"
 )
-_UNSEEN_HINT = Remedy("when all nodes are up, run {}, then repeat this command", ("repair",))
+_UNSEEN_HINT = Advice("when all nodes are up, run {}, then repeat this command", ("repair",))
 
 
 class RecordWriter:
@@ -151,8 +151,8 @@ class RecordWriter:
             error = IndeterminateError(
                 f"stored only {write.acknowledged} of the record's {write.requests} siblings: "
                 f"{error.message}",
-                hint=JoinedHints(
-                    "load the record again to store all of its siblings", error._advice
+                hint=Advice.join(
+                    "load the record again to store all of its siblings", error.advice
                 ),
             )
         self._fail(write, error)

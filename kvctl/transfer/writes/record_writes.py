@@ -104,7 +104,7 @@ class ValueWrite(RecordWrite):
                 raise
             raise IndeterminateError(
                 f"may have stored only some of the record's siblings: {error.message}",
-                hint=error._advice,
+                hint=error.advice,
             ) from error
 
     def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> None:

@@ -5,8 +5,8 @@ causal context of that read, which supersedes the subtotals or elements that the
 read misses an earlier load of the same total, `crdt.total_of` counts that total only once.
 """
 
-from kvctl.text.command_hints import Remedy
 from kvctl.transfer.formats.reader_types import LoadedRecord
+from kvctl_node.advice import Advice
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.errors import InvalidRequestError
 
@@ -22,13 +22,13 @@ def check_fits_linearizable(record: LoadedRecord) -> None:
         raise InvalidRequestError(
             "the counter's subtotals expire at different times, but a linearizable key has one "
             "expiry",
-            hint=Remedy("remove `by_expiry` from the record, and import it with {}", ("load",)),
+            hint=Advice("remove `by_expiry` from the record, and import it with {}", ("load",)),
         )
     if len(record.versions) > 1:
         raise InvalidRequestError(
             f"the record has {len(record.versions)} siblings, but a linearizable key holds one "
             "value",
-            hint=Remedy(
+            hint=Advice(
                 "run {} in the source cluster, then export the key again", ("resolve", "KEY")
             ),
         )

@@ -14,6 +14,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
+from kvctl_node.advice import Advice, Hint
+
 REMOVALS_FILE = "removals.json"
 
 
@@ -41,26 +43,23 @@ def describe_block(*names: str) -> str:
 
 
 def block_hint(
-    configured: Sequence[str],
-    removals: Removals,
-    tool: str = "kvctl",
-    running: Collection[str] = (),
-) -> str:
-    """Return how to go on with blocked nodes. `tool` is the start of each suggested command.
+    configured: Sequence[str], removals: Removals, running: Collection[str] = ()
+) -> Hint:
+    """Return how to go on with blocked nodes.
 
     A complete removal command is suggested only if none of the other members is `running`. It omits
     `--force`, so that the CLI rejects it if they respond by the time it is run.
     """
-    advice = f"run `{tool} up` to start the other members, and heal any partition"
+    start = Advice("run {} to start the other members, and heal any partition", ("up",))
     others = [name for name in configured if name not in removals]
     if others and not any(name in running for name in others):
-        return (
-            f"{advice}; if they are gone for good, run `{tool} node rm {' '.join(others)} --lost`, "
-            "which asks for --force to overrule the removal"
+        wording = (
+            "if they are gone for good, run {}, which asks for --force to overrule the removal"
         )
-    if silent := [name for name in configured if name not in running]:
-        return (
-            f"{advice}; there is no response from {', '.join(silent)}, so remove any that are gone "
-            f"for good with `{tool} node rm NODE... --lost`"
+        return Advice.join(start, Advice(wording, ("node", "rm", *others, "--lost")))
+    if silent := ", ".join(name for name in configured if name not in running):
+        wording = "there is no response from {silent}, so remove any that are gone for good with {}"
+        return Advice.join(
+            start, Advice(wording, ("node", "rm", "NODE...", "--lost"), silent=silent)
         )
-    return f"heal any partition, and run `{tool} up` to resolve the removal"
+    return Advice("heal any partition, and run {} to resolve the removal", ("up",))

@@ -45,7 +45,7 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
     try:
         config.validate()
     except ConfigError as error:
-        raise ConfigError(f"{source}: {error.message}", hint=error.hint) from error
+        raise ConfigError(f"{source}: {error.message}", hint=error.advice) from error
     return config
 
 

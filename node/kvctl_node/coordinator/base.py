@@ -317,4 +317,4 @@ class RequestCoordinator(ABC):
 
     def fail_with(self, error: StoreError, kind: FailureKind) -> None:
         """Finish the request with a failure that carries the message, hint and cause of `error`."""
-        self.fail(kind, error.message, error.hint, cause=error._cause)
+        self.fail(kind, error.message, error.hint, cause=error.cause)

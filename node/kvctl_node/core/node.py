@@ -536,7 +536,7 @@ class Node:
         hint = ""
         if refusal is Refusal.BLOCKED:
             running = {name, *self._liveness.connected}  # A blocked peer is never reachable.
-            hint = block_hint(self._config.names, self._removals, running=running)
+            hint = str(block_hint(self._config.names, self._removals, running))
         for request in requests:
             if isinstance(request, DATA_REQUESTS):
                 failed = admission_rejection(request, name, refusal, hint)

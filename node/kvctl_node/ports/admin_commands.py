@@ -60,7 +60,7 @@ class AdminCommands:
         except StoreError as error:
             is_transient = isinstance(error, UnavailableError)
             kind = FailureKind.UNAVAILABLE if is_transient else FailureKind.INVALID
-            return Failed(request.id, kind, error.message, error.hint, cause=error._cause)
+            return Failed(request.id, kind, error.message, error.hint, cause=error.cause)
 
 
 def _parse_arguments[Arguments](

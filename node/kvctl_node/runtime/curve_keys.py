@@ -31,6 +31,7 @@ import msgspec
 import zmq
 from zmq.utils import z85
 
+from kvctl_node.advice import Advice
 from kvctl_node.config import NAME_PATTERN
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.config.permissions import hint_if_denied
@@ -40,7 +41,7 @@ from kvctl_node.storage.disk import durable_file
 CLIENT_KEY_NAME = "client"
 KEY_SUFFIX = ".key"
 KEY_FILE_BYTES_MAX = 4096
-_REPLACE_HINT = "run `kvctl doctor --fix` to replace it"
+_REPLACE_HINT = Advice("run {} to replace it", ("doctor", "--fix"))
 _Z85_KEY_CHARS = 40
 
 
@@ -155,7 +156,7 @@ def is_corrupt_key(path: Path) -> bool:
     try:
         key = load_public_key(path)
     except ConfigError as error:
-        return error.hint == _REPLACE_HINT
+        return error.__cause__ is not None and not isinstance(error.__cause__, OSError)
     return bool(key.secret) and zmq.curve_public(key.secret.encode()) != key.public.encode()
 
 

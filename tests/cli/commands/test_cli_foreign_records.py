@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.text.escaping import shell_quote
+from kvctl_node.shell_quoting import shell_quote
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 

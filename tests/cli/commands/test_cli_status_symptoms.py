@@ -22,8 +22,9 @@ from kvctl.extensions.lab.steps.traced_cluster import TracedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.assessment import assess
 from kvctl.health.evidence import Evidence
-from kvctl.text.command_hints import NO_RESPONSE_HINT, JoinedHints
-from kvctl_node.errors import UNREACHABLE_HINT, Hint, UnavailableError
+from kvctl.text.command_hints import NO_RESPONSE_HINT
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import UNREACHABLE_HINT, UnavailableError
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientStatus, StatusDone
 from kvctl_node.protocol.status import PeerSnapshot
@@ -183,7 +184,7 @@ def test_health_waits_for_a_silent_node_only_while_its_peers_reach_it(
     ],
 )
 def test_an_error_names_the_symptoms(cause: Cause, hint: str) -> None:
-    advice = JoinedHints(UNREACHABLE_HINT, "use -r 1", separator=", or ")
+    advice = Advice.join(UNREACHABLE_HINT, "use -r 1", separator=", or ")
     error = UnavailableError("read quorum not met", hint=advice)
     name_the_cause(noticed(cause)[0], error)
     assert error.hint.startswith(hint) and error.hint.endswith(", or use -r 1")

@@ -8,7 +8,7 @@ import pytest
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.global_options import GlobalOptions
-from kvctl.text.command_hints import command_line
+from kvctl_node.advice import command_line
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 

@@ -9,8 +9,8 @@ import pytest
 from kvctl.dashboard.actions.syntax import Syntax
 from kvctl.dashboard.command_line import parse_command
 from kvctl.errors import ExitCode
-from kvctl.text.escaping import shell_join
 from kvctl_node.errors import StoreError
+from kvctl_node.shell_quoting import shell_join
 from tests.cli.cli_run import Command
 from tests.support.simulated_store import CONFIG, SimulatedStore
 from tests.unit.analysis.cluster_view.scripted_cluster import cluster_observation, view_after

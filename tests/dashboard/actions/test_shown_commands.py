@@ -27,10 +27,10 @@ from kvctl.dashboard.model.partition_plan import connected_plan
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.health.multi_dc_quorum import with_data_centers
-from kvctl.text.command_hints import command_line
 from kvctl.text.shell_script import split_command_line
 from kvctl.text.width import cell_width
 from kvctl.text.wrap import wrap_command
+from kvctl_node.advice import command_line
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import Dashboard, FakeCluster, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS

@@ -27,7 +27,7 @@ def test_long_output_is_paged_below_its_narration_and_command(size: tuple[int, i
     output = [f"output {number:02}" for number in range(20)]
     pinned = ["First paragraph.", "Second paragraph.", "$ kvctl scan"]
     narration.add_lines(*map(Text, [*pinned, *output]))
-    narration.hint = CONTINUE_HINT
+    narration.is_waiting = True
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(lambda: MORE_HINT in dashboard.text)
@@ -100,7 +100,7 @@ def test_a_step_about_gossip_shows_the_whole_matrix() -> None:
 @pytest.mark.ci
 def test_a_click_on_the_hint_continues_the_demo() -> None:
     narration = Narration()
-    narration.hint = CONTINUE_HINT
+    narration.is_waiting = True
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(lambda: CONTINUE_HINT in dashboard.text)
@@ -114,7 +114,7 @@ def test_a_click_on_the_hint_continues_the_demo() -> None:
 @pytest.mark.slow
 def test_n_continues_the_demo_on_the_page_that_also_uses_that_key() -> None:
     narration = Narration()
-    narration.subject, narration.hint = Subject("merkle"), CONTINUE_HINT
+    narration.subject, narration.is_waiting = Subject("merkle"), True
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(lambda: dashboard.app.page.NAME == "merkle")
@@ -168,7 +168,7 @@ def narration_at_step_three() -> Narration:
         narration.proceed()
         narration.next_step(f"step {number}")
         narration.add_lines(*(Text(f"line {number}.{line}") for line in range(length)))
-        narration.hint = CONTINUE_HINT
+        narration.is_waiting = True
     return narration
 
 

@@ -7,7 +7,7 @@ from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.screens import is_typing
 from kvctl.extensions.lab.steps.in_flight import quote_arg
 from kvctl.extensions.lab.tui.app import LabApp
-from kvctl.text.escaping import shell_quote
+from kvctl_node.shell_quoting import shell_quote
 from tests.dashboard.search.cut_numbers import WIDTHS
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
 from tests.dashboard.search.session import Case, Crash, Step, run_steps

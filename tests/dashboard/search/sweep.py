@@ -7,7 +7,7 @@ from kvctl.dashboard.dialogs.common import MenuDialog
 from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.dashboard.screens import is_typing
 from kvctl.extensions.lab.tui.app import LabApp
-from kvctl.text.escaping import shell_quote
+from kvctl_node.shell_quoting import shell_quote
 from tests.dashboard.search.sample_keys import SampleKey
 from tests.dashboard.search.session import Step
 

@@ -196,7 +196,7 @@ def test_hint_names_the_nodes_that_a_block_is_waiting_for(up):
     finalize_change(cluster.deployment)
     (diagnosis,) = cluster.diagnose()
     cluster.run_for(5)
-    for hint in (diagnosis.fix, cluster.put("n3", "k", "v").hint):
+    for hint in (str(diagnosis.fix), cluster.put("n3", "k", "v").hint):
         assert "n2, n4, n5" in hint and "n1" not in hint
         assert "node rm NODE... --lost`" in hint, "some of those nodes may only be paused"
     cluster.force_remove(["n2", "n4", "n5"])

@@ -181,7 +181,7 @@ def test_decommission_suggests_a_force_removal_only_of_a_stopped_node(leaving, c
     with pytest.raises(UnavailableError, match="cannot reach n4") as caught:
         cluster.change_members("n1", remove=[leaving])
     assert "`kvctl start n4`" in caught.value.hint
-    assert ("--lost" in caught.value.hint, caught.value._cause) == (bool(cause), cause)
+    assert ("--lost" in caught.value.hint, caught.value.cause) == (bool(cause), cause)
 
 
 def test_idle_node_probes_each_prompt_peer_only_once_per_round():

@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client import scans
-from kvctl.client.outcome import has_cause
 from kvctl.client.scans import ScanGaps, pages_of
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster, expect_reply
 from kvctl.extensions.simulated_cluster.driver import Driver
@@ -220,7 +219,7 @@ def test_outage_during_a_scan_fails_it_or_leaves_gaps(connect):
     cluster.kill("n3")
     with pytest.raises(UnavailableError, match="read quorum not met") as raised:
         keys_of(pages_of(strict))
-    assert has_cause(raised.value, FailureCause.SCAN_WITHOUT_QUORUM)
+    assert raised.value.cause == FailureCause.SCAN_WITHOUT_QUORUM
     assert [first[1], *keys_of(pages_of(partial))] == keys
     assert gaps.ranges == set(range(position_of(cluster, keys[PAGE_KEYS])[0], 64))
 

@@ -205,7 +205,7 @@ class InterruptibleCluster(SimulatedCluster):
         if diagnosis.apply_fix:
             with self.deployment.lock():
                 diagnosis.apply_fix()
-        elif "restart --all`" in diagnosis.fix:
+        elif "restart --all`" in str(diagnosis.fix):
             self.run_only(())
         self.start_all()
 

@@ -12,8 +12,8 @@ from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.status_bar import status_lines
 from kvctl.engine.capabilities import UnsupportedError
-from kvctl.text.command_hints import command_line
 from kvctl.text.shell_script import split_command_line
+from kvctl_node.advice import command_line
 from kvctl_node.errors import StoreError
 
 STAGE, UNREACHABLE = ShellCommands("stage"), ShellCommands(None)

@@ -22,7 +22,7 @@ from kvctl.demos.scenario import parse_scenario
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import recording
-from kvctl.text.escaping import shell_join
+from kvctl_node.shell_quoting import shell_join
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.support.waiting import DEADLINE_S
 

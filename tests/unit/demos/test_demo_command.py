@@ -20,7 +20,8 @@ from kvctl.demos.transcript import build_transcript
 from kvctl.errors import ClusterNotFoundError, ContradictionError
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output, OutputFormat
-from kvctl.text.escaping import escape_unprintable, shell_join
+from kvctl.text.escaping import escape_unprintable
+from kvctl_node.shell_quoting import shell_join
 
 
 @pytest.fixture(autouse=True)

@@ -14,7 +14,7 @@ from kvctl.engine.reports import NodeReply
 from kvctl.engine.up_options import UpOptions
 from kvctl.health.checks import find_problems
 from kvctl.health.status_report import assess_status
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.protocol.status import NodeSnapshot
 from tests.cluster.fast_timing import fast_config
 from tests.unit.analysis.cluster_view.scripted_cluster import cluster_observation, view_after
@@ -25,7 +25,7 @@ every_kind = pytest.mark.parametrize("kind", ProblemKind)
 def example(kind: ProblemKind) -> Problem:
     """Return a problem of n1 that has each fact that its kind mentions."""
     sequel = kind.sequel
-    words = sum(sequel.commands, ()) if isinstance(sequel, Remedy) else (sequel,)
+    words = sum(sequel.commands, ()) if isinstance(sequel, Advice) else (sequel,)
     fields = (field for text in (kind.summary, *words) for field in Formatter().parse(text))
     facts = {name: 1 if spec else "a {b}" for _, name, spec, _ in fields if name}
     return kind("n1", **{name: fact for name, fact in facts.items() if name != "node"})

@@ -10,7 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.text.escaping import escape_unprintable, escape_unprintable_json, shell_join, shell_quote
+from kvctl.text.escaping import escape_unprintable, escape_unprintable_json
+from kvctl_node.shell_quoting import shell_join, shell_quote
 
 BASH = shutil.which("bash")
 

@@ -15,9 +15,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.text import shell_script
-from kvctl.text.escaping import shell_join, shell_quote
 from kvctl.text.shell_script import ScriptReader, read_command_line, split_command_line
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join, shell_quote
 
 FRAGMENTS = [*" \t\r\n'\"\\$#;|-~é\ufeff\u2028\x85\x1b", "\r\n", "$'", "\ndel k\n", "a", "7"]
 JSON_TEXTS = ['{"a":"b","n":1}', """["O'Brien",\n"D'Arcy"]""", "{'a':'b'}"]

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.text.escaping import shell_join
 from kvctl.text.typed_commands import split_pasted_script, split_typed_command
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.shell_quoting import shell_join
 
 
 @pytest.mark.parametrize(

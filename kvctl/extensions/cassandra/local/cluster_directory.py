@@ -31,7 +31,7 @@ from kvctl.extensions.cassandra.local.processes import (
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.config.parsing import DECODE_ERRORS
@@ -195,7 +195,7 @@ class LocalCluster:
         return action_id
 
 
-_PURGE_HINT = Remedy(
+_PURGE_HINT = Advice(
     "restore the file, or run {} to delete the cluster and its data", ("down", "--purge")
 )
 

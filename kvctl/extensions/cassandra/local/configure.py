@@ -14,7 +14,7 @@ from kvctl.extensions.cassandra.local.settings import (
 )
 from kvctl.extensions.cassandra.local.settings_check import check_settings
 from kvctl.schemas.settings import QuorumChange
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
@@ -72,7 +72,7 @@ def apply_up_settings(cluster: LocalCluster, changes: Mapping[str, object]) -> N
         if cluster.processes():
             raise ContradictionError(
                 f"cluster {cluster.config.name!r} is running with another value of {differing[0]}",
-                hint=Remedy(
+                hint=Advice(
                     "run {} and {}, or run {} first",
                     ("config", "set", "NAME=VALUE"),
                     ("restart", "--all"),

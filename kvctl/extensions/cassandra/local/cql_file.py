@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import InvalidRequestError
 
@@ -67,7 +67,7 @@ def read_statements(path: Path) -> list[Statement]:
         if keyword in _CQLSH_COMMANDS:
             raise InvalidRequestError(
                 f"{path}, line {line}: {keyword} is a cqlsh command, not a CQL statement",
-                hint=Remedy(
+                hint=Advice(
                     "remove it, or run the file with {}", ("exec", "--", "cqlsh", "-f", "FILE")
                 ),
             )

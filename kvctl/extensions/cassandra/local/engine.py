@@ -63,8 +63,8 @@ from kvctl.processes.supervisor import RESUME, START, kill_nodes, set_paused, un
 from kvctl.schemas.cluster import DownDocument
 from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.store_url import StoreUrl
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -176,7 +176,7 @@ class LocalCassandraEngine(CassandraEngine):
             if node.state != UP:
                 raise UndecidedError(
                     f"{node.id} is {node.state}, so nothing was checked",
-                    hint=Remedy(
+                    hint=Advice(
                         "run {}, and start or resume the nodes that are not up", ("status",)
                     ),
                 )

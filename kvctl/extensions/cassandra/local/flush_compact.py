@@ -11,7 +11,7 @@ from kvctl.extensions.cassandra.local.keyspace import serving_nodes, system_keys
 from kvctl.extensions.cassandra.local.nodetool import Deadline, run_nodetool
 from kvctl.processes.polling import poll
 from kvctl.schemas.storage import NodeStorage, StorageDocument
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 
 _DATA_FILE = "Data.db"
 _CLEANUP_TIMEOUT_S = 2.0
@@ -51,7 +51,7 @@ def run_storage_command(
     if not rows:
         raise ClusterUnreachableError(
             f"no response from {', '.join(names)}",
-            hint=Remedy("run {} to see why", ("status",)),
+            hint=Advice("run {} to see why", ("status",)),
             nodes=names,
         )
     silent = tuple(name for name in names if name not in rows)

@@ -16,8 +16,8 @@ from kvctl.extensions.cassandra.local.tokens import (
     configured_replication,
     replica_sets,
 )
-from kvctl.text.command_hints import Remedy
 from kvctl.text.store_url import StoreUrl, parse_url
+from kvctl_node.advice import Advice
 
 KEYSPACE = "kvctl"
 OWN_ROLE = "kvctl"
@@ -34,7 +34,7 @@ def serving_nodes(cluster: LocalCluster) -> list[str]:
         state = "has no node that accepts clients" if running else "is not running"
         raise ClusterUnreachableError(
             f"cluster {cluster.directory.name!r} {state}",
-            hint=Remedy("run {} to start it", ("up",)),
+            hint=Advice("run {} to start it", ("up",)),
         )
     return names
 

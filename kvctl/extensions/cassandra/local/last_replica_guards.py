@@ -10,9 +10,9 @@ from kvctl.extensions.cassandra.local.processes import node_processes
 from kvctl.extensions.cassandra.local.replication import Keyspace, range_replicas, user_keyspaces
 from kvctl.extensions.cassandra.local.tokens import ANY_DC, Replication, in_dc
 from kvctl.paths.selection import is_temporary_home
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.node_names import sort_names
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.config import NodeSpec
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import InvalidRequestError
@@ -79,13 +79,13 @@ def check_wipe(cluster: LocalCluster, names: Sequence[str], empty: Collection[st
         )
     loss = estimate_loss(cluster, {*names, *empty})
     if loss.partitions:
-        remedy = Remedy("raise the replication factor if necessary and run {}", ("repair",))
+        remedy = Advice("raise the replication factor if necessary and run {}", ("repair",))
         if others := sort_names(set(empty) - set(names)):
-            remedy = Remedy("run {} to finish the earlier rebuild", ("start", *others))
-        force = Remedy("run {} to accept the data loss", ("wipe", *names, "--force"))
+            remedy = Advice("run {} to finish the earlier rebuild", ("start", *others))
+        force = Advice("run {} to accept the data loss", ("wipe", *names, "--force"))
         raise LastCopyError(
             f"wiping {', '.join(names)} would lose data: {'; '.join(loss.details)}",
-            hint=JoinedHints(remedy, force, separator=", or "),
+            hint=Advice.join(remedy, force, separator=", or "),
         )
 
 
@@ -105,7 +105,7 @@ def check_decommission(
                 raise InvalidRequestError(
                     f"only {pluralize(remaining, 'node')} would remain{place}, fewer than the "
                     f"replication factor of keyspace {keyspace.name!r} ({factor})",
-                    hint=Remedy(
+                    hint=Advice(
                         "add a node first, or run {} and then lower the replication "
                         "factor with ALTER KEYSPACE",
                         ("repair",),

@@ -18,7 +18,7 @@ from kvctl.extensions.cassandra.local.nodetool import Deadline, run_nodetool
 from kvctl.extensions.cassandra.local.readiness import unready_reason
 from kvctl.processes.discovery import running_nodes
 from kvctl.processes.polling import poll
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.errors import UnavailableError
 
 _LOGIN_TIMEOUT_S = 30.0
@@ -60,7 +60,7 @@ def _ensure_role(cluster: LocalCluster) -> None:
             return
     raise NodeStartError(
         f"cannot log in as {OWN_ROLE!r} or as the default superuser: {reason}",
-        hint=Remedy(
+        hint=Advice(
             "run {} and {} to turn authentication off",
             ("config", "set", "authenticator=default"),
             ("restart", "--all"),

@@ -23,6 +23,7 @@ from kvctl.extensions.cassandra.local.processes import (
 )
 from kvctl.extensions.cassandra.local.timer_failures import timer_failures
 from kvctl.processes.discovery import kill_processes
+from kvctl_node.advice import Advice
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.link_fault import LinkFault
@@ -66,7 +67,7 @@ def diagnose(path: Path) -> Iterator[Diagnosis]:
         network = ProxiedNetwork(cluster)
         network.faults()
     except StoreError as error:
-        advice = f"fix the file, or run `kvctl -c {name} down --purge` to delete the cluster"
+        advice = Advice("fix the file, or run {} to delete the cluster", ("down", "--purge"))
         yield Diagnosis("unreadable_config", name, error.message, advice)
         return
     reject_elsewhere(directory)
@@ -82,8 +83,7 @@ def diagnose(path: Path) -> Iterator[Diagnosis]:
                 "out_of_memory",
                 f"{name}/{node}",
                 f"{node} ran out of heap memory and exited",
-                f"run `kvctl -c {name} config set {larger_heap(cluster)}`, then "
-                f"`kvctl -c {name} start {node}`",
+                Advice("run {}, then {}", ("config", "set", larger_heap(cluster)), ("start", node)),
             )
 
 
@@ -92,7 +92,7 @@ def _diagnose_background_tasks(cluster: LocalCluster) -> Iterator[Diagnosis]:
     for failure in timer_failures(cluster):
         assert failure.remedy is not None
         subject = f"{name}/{failure.node}" if failure.node else name
-        yield Diagnosis("failed_timer", subject, failure.summary, failure.remedy.for_cluster(name))
+        yield Diagnosis("failed_timer", subject, failure.summary, failure.remedy)
 
     def dismiss() -> None:
         cluster.state.change = None

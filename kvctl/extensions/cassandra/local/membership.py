@@ -63,9 +63,9 @@ from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports
 from kvctl.processes.supervisor import kill_nodes
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.node_names import sorted_by_name
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
@@ -73,7 +73,7 @@ from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 CANCELED = "it was canceled"
 """The error of a change that `kvctl node cancel` ended."""
 _STEP_TIMEOUT_S = 120.0
-_FOLLOW_HINT = Remedy("run {} to follow it", ("node", "changes", "--watch"))
+_FOLLOW_HINT = Advice("run {} to follow it", ("node", "changes", "--watch"))
 
 
 class CassandraMembers:
@@ -188,12 +188,12 @@ class CassandraMembers:
             if change.error is not None:
                 raise KvctlError(
                     f"the membership change failed: {change.error}",
-                    hint=Remedy("run {} to check the nodes, then try again", ("status",)),
+                    hint=Advice("run {} to check the nodes, then try again", ("status",)),
                 )
             if not is_running:
                 raise KvctlError(
                     "the membership change was interrupted",
-                    hint=Remedy("run {} to continue it", ("up",)),
+                    hint=Advice("run {} to continue it", ("up",)),
                 )
             yield self.changes()
         raise WaitTimeoutError(
@@ -223,7 +223,7 @@ class CassandraMembers:
             if has_joined_ring(cluster, name := change.joining[0]):
                 raise ContradictionError(
                     f"cannot cancel the change: {name} has already joined the ring",
-                    hint=Remedy("wait for the change to finish, then run {}", ("node", "rm", name)),
+                    hint=Advice("wait for the change to finish, then run {}", ("node", "rm", name)),
                 )
             kill_processes(with_role(self._directory, MEMBERSHIP))
             ports = {spec.name: spec.peer_port for spec in cluster.config.nodes}
@@ -263,7 +263,7 @@ def _config_after(
             raise InvalidRequestError(
                 f"only {pluralize(remaining, 'node')} would remain{place}, fewer than the "
                 f"replication factor ({factor})",
-                hint=Remedy("add a node first, or use {}", ("node", "replace")),
+                hint=Advice("add a node first, or use {}", ("node", "replace")),
             )
     return _with_nodes(config, specs)
 

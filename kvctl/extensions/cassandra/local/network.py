@@ -41,8 +41,8 @@ from kvctl.extensions.cassandra.local.proxy import NetworkPlan, ProxyStatus
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, kill_processes, process_state
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import check_port
-from kvctl.text.command_hints import Remedy
 from kvctl_node import VERSION
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, Link, LinkFault
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
@@ -119,7 +119,7 @@ class ProxiedNetwork:
         if self._runs_other_release():
             raise ClusterUnreachableError(
                 "the network proxy still runs another kvctl release; nothing was changed",
-                hint=Remedy(
+                hint=Advice(
                     "run {} to switch to {version}, then try again",
                     ("restart", "--all"),
                     version=VERSION,
@@ -136,7 +136,7 @@ class ProxiedNetwork:
             if len(plan.faults) >= FAULTS_MAX:
                 raise InvalidRequestError(
                     f"too many active faults: the limit is {FAULTS_MAX}",
-                    hint=Remedy("run {} to remove them", ("heal",)),
+                    hint=Advice("run {} to remove them", ("heal",)),
                 )
             plan.faults_made += 1
             fault = new_fault(options, f"f{plan.faults_made}", selector.kind, links)
@@ -244,9 +244,9 @@ class ProxiedNetwork:
             if process_state(proxy) is ProcessState.GONE:
                 raise NodeStartError(
                     f"the network proxy exited: {''.join(last_lines(self._log, 1))}",
-                    hint=Remedy("see {log}, then run {} to start it again", ("up",), log=self._log),
+                    hint=Advice("see {log}, then run {} to start it again", ("up",), log=self._log),
                 )
         raise WaitTimeoutError(
             f"the network proxy (process {proxy.pid}) is not responding",
-            hint=Remedy("run {}, then {}", ("down",), ("up",)),
+            hint=Advice("run {}, then {}", ("down",), ("up",)),
         )

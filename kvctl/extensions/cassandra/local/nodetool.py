@@ -18,8 +18,8 @@ from kvctl.extensions.cassandra.local.processes import (
 )
 from kvctl.paths import write_private_file
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
-from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import escape_unprintable
+from kvctl_node.advice import Advice
 
 _NODETOOL_CLASS = "org.apache.cassandra.tools.NodeTool"
 _WATCH_INTERVAL_S = 0.1
@@ -38,10 +38,10 @@ def require_running(cluster: LocalCluster, *names: str) -> None:
 def _require_process(name: str, process: ProcessIdentity | None) -> None:
     state = process_state(process)
     if state is ProcessState.PAUSED:
-        raise ClusterUnreachableError(f"{name} is paused", hint=Remedy("run {}", ("resume", name)))
+        raise ClusterUnreachableError(f"{name} is paused", hint=Advice("run {}", ("resume", name)))
     if state is ProcessState.GONE:
         raise ClusterUnreachableError(
-            f"{name} is not running", hint=Remedy("run {} to start it", ("start", name))
+            f"{name} is not running", hint=Advice("run {} to start it", ("start", name))
         )
 
 
@@ -143,5 +143,5 @@ def run_nodetool(
     reason = errors[0].partition(": ")[2] if errors else f"exit code {process.returncode}"
     raise KvctlError(
         f"{action} failed: {escape_unprintable(reason)}",
-        hint=Remedy("run {} for details", ("logs", name)),
+        hint=Advice("run {} for details", ("logs", name)),
     )

@@ -16,13 +16,12 @@ from kvctl.extensions.cassandra.local.node_log import (
 from kvctl.extensions.cassandra.local.processes import active_nodes
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
-from kvctl.text.command_hints import JoinedHints, Remedy
-from kvctl_node.errors import Hint
+from kvctl_node.advice import Advice, Hint
 
 _POLL_INTERVAL_S = 0.25
 _EXTENSIONS_MAX = 10
 """How many times longer than the timeout a startup may take while it keeps making progress."""
-_STATUS_HINT = Remedy("increase --timeout, or check {} for the cause", ("status",))
+_STATUS_HINT = Advice("increase --timeout, or check {} for the cause", ("status",))
 _STREAMING_FAILED = "Not starting client transports"
 
 
@@ -55,7 +54,7 @@ def wait_until_ready(
         if now_s - progress_s >= timeout_s or now_s - started_s >= timeout_s * _EXTENSIONS_MAX:
             raise WaitTimeoutError(
                 f"timed out after {now_s - started_s:.0f}s waiting for the nodes: {obstacle}",
-                hint=Remedy("run {} to find the cause, or increase --timeout", ("logs",)),
+                hint=Advice("run {} to find the cause, or increase --timeout", ("logs",)),
             )
         time.sleep(_POLL_INTERVAL_S)
 
@@ -94,15 +93,15 @@ def startup_error(cluster: LocalCluster, name: str, problem: str) -> NodeStartEr
     path = cluster.directory.log_path(name)
     lines = failure_lines(path)
     quoted = " | ".join(lines)
-    hint: Hint = Remedy("run {} to see the full log", ("logs", name))
+    hint: Hint = Advice("run {} to see the full log", ("logs", name))
     if not lines:
         hint = "check whether the system killed it for lack of memory"
     elif "OutOfMemoryError" in quoted or "heap" in quoted:
-        hint = Remedy("run {} to enlarge the heap", ("config", "set", larger_heap(cluster)))
+        hint = Advice("run {} to enlarge the heap", ("config", "set", larger_heap(cluster)))
     elif changed := ", ".join(cluster.state.settings):
         reset = ("config", "set", "NAME=default")
-        hint = JoinedHints(
-            hint, Remedy("if a setting ({names}) is the cause, run {}", reset, names=changed)
+        hint = Advice.join(
+            hint, Advice("if a setting ({names}) is the cause, run {}", reset, names=changed)
         )
     return NodeStartError(f"{name} {problem}: {quoted or 'its log is empty'}", hint=hint)
 

@@ -27,9 +27,9 @@ from kvctl.extensions.cassandra.local.replication import (
 )
 from kvctl.processes.discovery import running_nodes
 from kvctl.schemas.replication import RangeComparison
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config.data_centers import unknown_dc_error
-from kvctl_node.errors import Hint, InvalidRequestError
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
 Pair = tuple[str, str]
@@ -99,7 +99,7 @@ def wait_until_equal(cluster: LocalCluster, left_s: Callable[[], float]) -> None
                 is_equal = row is None or not row.leaves_differing
                 if not is_equal:
                     obstacle = f"{one} and {other} have different data"
-                    hint = Remedy(
+                    hint = Advice(
                         "run {}; Cassandra does not repair in the background", ("repair",)
                     )
                     if left_s() <= _RECHECK_INTERVAL_S:

@@ -12,9 +12,9 @@ import psutil
 from kvctl.errors import NodeStartError
 from kvctl.extensions.cassandra.local.install import DEFAULT_VERSION
 from kvctl.extensions.cassandra.local.settings import INITIAL_HEAP_MB, Settings, chosen_heap_mb
-from kvctl.text.command_hints import Remedy
 from kvctl.text.install_hints import extra_hint
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
 
 JAVA_VERSIONS = {"4.1": (11,), "5.0": (11, 17)}
@@ -83,5 +83,5 @@ def check_memory(nodes: int, settings: Settings) -> None:
         raise NodeStartError(
             f"not enough memory for {pluralize(nodes, 'Cassandra node')}: "
             f"about {needed_mb} MB needed, {available_mb} MB available",
-            hint=Remedy("start fewer nodes, or stop other programs or clusters (see {})", ("ls",)),
+            hint=Advice("start fewer nodes, or stop other programs or clusters (see {})", ("ls",)),
         )

@@ -26,10 +26,10 @@ from kvctl.extensions.cassandra.local.keyspace import (
     ensure_keyspace,
     truncate_tables,
 )
-from kvctl.text.command_hints import Remedy
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import Hint, IndeterminateError, InvalidRequestError, StoreError
+from kvctl_node.advice import Advice, Hint
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 Objects = dict[str, str]
 """A digest of each object's definition, in creation order, by a name such as `TABLE shop.users`."""
@@ -187,7 +187,7 @@ def _located(error: StoreError, statement: Statement) -> StoreError:
     hint: Hint = "fix the cause and repeat the command, which continues from this statement"
     for symptom, setting in _NEEDED_SETTINGS.items():
         if symptom.lower() in message.lower():
-            hint = Remedy(
+            hint = Advice(
                 "run {} and {}, then repeat the command; in Python, add the setting to `settings`",
                 ("config", "set", setting),
                 ("restart", "--all"),

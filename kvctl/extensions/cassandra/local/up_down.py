@@ -55,8 +55,8 @@ from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.ports import check_ports, find_ports, is_free
 from kvctl.processes.supervisor import DOWN, schedule_action, set_paused
 from kvctl.schemas.cluster import DownDocument
-from kvctl.text.command_hints import JoinedHints, Remedy
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
 
@@ -149,7 +149,7 @@ def _check_same_version(cluster: LocalCluster, requested: str | None) -> None:
     if requested not in (None, version, series_of(version), release_of(version)):
         raise ContradictionError(
             f"cluster {cluster.config.name!r} runs Cassandra {version}, not {requested}",
-            hint=JoinedHints(
+            hint=Advice.join(
                 "omit --cassandra-version to keep the current version",
                 IMMUTABLE_HINT,
                 separator=", or ",
@@ -193,7 +193,7 @@ def _reject_unsupported(options: UpOptions) -> None:
     if not {options.r, options.w} <= {None, "quorum"}:
         raise UnsupportedError(
             "the Cassandra engine does not support default quorums other than `quorum`",
-            hint=Remedy("pass -r or -w to each command, as in {}", ("get", "KEY", "-r", "one")),
+            hint=Advice("pass -r or -w to each command, as in {}", ("get", "KEY", "-r", "one")),
         )
 
 
@@ -225,7 +225,7 @@ def _create(
     if any(directory.path.glob("nodes/*/*")):
         raise HomeError(
             f"{directory.path} contains node data, but cluster.json is missing",
-            hint=Remedy("restore cluster.json, or run {} to delete the data", ("down", "--purge")),
+            hint=Advice("restore cluster.json, or run {} to delete the data", ("down", "--purge")),
         )
     # Processes of a deleted cluster with this name would be mistaken for the new cluster's.
     kill_processes([found.identity for found in find_processes(directory)])

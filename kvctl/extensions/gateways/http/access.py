@@ -16,7 +16,7 @@ from aiohttp import web
 
 from kvctl.extensions.gateways.http.responses import HttpError
 from kvctl.gateway.host_header import host_name
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 
 _HOST_NAMES: Final = ("127.0.0.1", "localhost", "::1")
 
@@ -46,7 +46,7 @@ def check_token(request: web.BaseRequest, token: bytes) -> None:
             401,
             "unauthorized",
             "the token is missing or incorrect",
-            hint=Remedy(
+            hint=Advice(
                 "send the header `Authorization: Bearer TOKEN`; {} sets KVCTL_HTTP_TOKEN", ("exec",)
             ),
             headers={"WWW-Authenticate": 'Bearer realm="kvctl"'},

@@ -24,7 +24,7 @@ from kvctl.health.checks import (
 )
 from kvctl.health.status_report import assess_status
 from kvctl.schemas.http import HttpHealthDocument
-from kvctl.text.command_hints import Remedy
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, FAULTS, NoArguments
@@ -125,7 +125,7 @@ async def _poll(client: PollingClient, config: ClusterConfig) -> ClusterStatus:
     if not replies:
         raise ClusterUnreachableError(
             f"no node of cluster {config.name!r} responded",
-            hint=Remedy("run {} to see the state of each node", ("-c", config.name, "status")),
+            hint=Advice("run {} to see the state of each node", ("-c", config.name, "status")),
         )
     return current_status()
 

@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 from aiohttp import web
 
 from kvctl.client.results import GetResult
-from kvctl_node.errors import ConditionFailedError, Hint, InvalidRequestError
+from kvctl_node.advice import Hint
+from kvctl_node.errors import ConditionFailedError, InvalidRequestError
 
 CONDITIONAL_HEADERS: Final = ("If-Match", "If-None-Match", "If-Unmodified-Since")
 

@@ -10,9 +10,9 @@ from kvctl.client.results import GetResult
 from kvctl.errors import ClusterUnreachableError, ConflictError, ExitCode, KvctlError, exit_code_of
 from kvctl.schemas.cluster import ErrorDetails, ErrorDocument
 from kvctl.text.escaping import escape_unprintable
+from kvctl_node.advice import Hint
 from kvctl_node.errors import (
     ConditionFailedError,
-    Hint,
     IndeterminateError,
     InvalidRequestError,
     StoreError,

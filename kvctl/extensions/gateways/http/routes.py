@@ -38,8 +38,8 @@ from kvctl.extensions.gateways.http.responses import (
 from kvctl.gateway.gateway_types import POLL_ONLY_HEADER
 from kvctl.gateway.settings import Access
 from kvctl.schemas.http import KeyPageDocument
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import parse_ttl
+from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import (
@@ -183,7 +183,7 @@ class HttpApi:
                 request,
                 CONDITIONAL_HEADERS,
                 "on this key: only a linearizable key can be written conditionally",
-                hint=Remedy(
+                hint=Advice(
                     "create the cluster with {}, or send {context_header} to keep "
                     "concurrent writes as siblings",
                     ("up", "--linearizable", "PREFIX"),

@@ -243,7 +243,7 @@ class LabEngine(Engine):
         require_supported(options, ("drop", "loss", "messages"), self.label, hint)
         if not (options.drop or options.loss == 1):
             error = self.unsupported("dropping only some messages")
-            error.hint = hint
+            error.advice = hint
             raise error
 
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:

@@ -153,7 +153,7 @@ def _blame(source: str, line: NumberedLine) -> Iterator[None]:
         yield
     except StoreError as error:
         message = f"line {line.number} of {source}: {error.message}"
-        raise ScriptError(message, error.hint or _FORMAT_HINT) from error
+        raise ScriptError(message, error.advice or _FORMAT_HINT) from error
 
 
 def _parse_cluster(line: str) -> Settings:

@@ -62,7 +62,7 @@ def split_words(line: str) -> list[str]:
         words = split_command_line(line)
         " ".join(words).encode()
     except InvalidRequestError as error:
-        raise StepError(error.message, hint=error._advice) from error
+        raise StepError(error.message, hint=error.advice) from error
     except UnicodeEncodeError as error:
         raise StepError(
             "the step is not valid UTF-8", hint="use text for the lab's keys and values"

@@ -19,9 +19,9 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.extensions.lab.steps.message_labels import KIND_NAMES, READ, MessageLabel
-from kvctl.text.escaping import shell_quote
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.protocol.peer_messages import PeerMessage
+from kvctl_node.shell_quoting import shell_quote
 
 _LINK = re.compile(r"(?P<sender>[\w-]*)>(?P<receiver>[\w-]*)")
 

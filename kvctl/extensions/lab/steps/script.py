@@ -152,5 +152,5 @@ def line_error(
         hint += f"steps available at this point include {suggestions}"
     location = f"line {line.number} of {source} ({line.text!r})"
     if isinstance(error, RefutedError):
-        return RefutedError(f"{location}: {message}", error._advice)
+        return RefutedError(f"{location}: {message}", error.advice)
     return ScriptError(f"{location}: {message}", hint)

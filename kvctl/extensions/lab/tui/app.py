@@ -35,7 +35,7 @@ from kvctl.extensions.lab.tui.lookups import LabLookups
 from kvctl.extensions.lab.tui.mode import FreePlay, LabMode
 from kvctl.extensions.lab.tui.page import LabPage
 from kvctl.extensions.lab.tui.step_runner import StepRunner
-from kvctl.text.command_hints import command_line
+from kvctl_node.advice import command_line
 
 
 class LabApp(KvctlApp):

@@ -16,8 +16,8 @@ from kvctl.extensions.lab.steps.in_flight import quote_arg
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.tui.mode import LabMode
 from kvctl.extensions.lab.tui.step_runner import StepRunner
-from kvctl.text.command_hints import command_line
 from kvctl.text.typed_commands import split_typed_command
+from kvctl_node.advice import command_line
 from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")

@@ -40,9 +40,9 @@ from kvctl.extensions.targets.target import (
     FaultLifecycle,
     RequestOptions,
 )
-from kvctl.text.command_hints import Remedy
 from kvctl.text.durations import parse_duration
 from kvctl.text.store_url import StoreUrl
+from kvctl_node.advice import Advice
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import Quorum, majority, quorum_size
 from kvctl_node.errors import InvalidRequestError
@@ -114,7 +114,7 @@ class CassandraTarget(ExternalTarget):
         if self.missing_schema():
             raise InvalidRequestError(
                 f"table {self._table} does not exist",
-                hint=Remedy("run {} with the same --target to create it", ("load",)),
+                hint=Advice("run {} with the same --target to create it", ("load",)),
             )
         return prepare_statements(self.session, self._table, self._levels.read, self._levels.write)
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 import msgspec
 from msgspec import structs
 
+from kvctl_node.advice import Advice
 from kvctl_node.config.node_order import sort_names
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -278,16 +279,12 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         stopped = [name for name in names if name not in self.liveness.connected]
         if not stopped:
             return _silent_peers_error(names)
-        error = UnavailableError(
-            f"cannot reach {', '.join(names)}",
-            f"run `kvctl start {' '.join(stopped)}` to start the stopped nodes",
-        )
+        wording, cause = "run {} to start the stopped nodes", FailureCause.OTHER
         if set(stopped) <= set(leaving):
-            error.hint += (
-                " so that they can hand off their data, or use --lost to force-remove them"
-            )
-            error._cause = FailureCause.LEAVING_NODE_STOPPED
-        return error
+            wording += " so that they can hand off their data, or use --lost to force-remove them"
+            cause = FailureCause.LEAVING_NODE_STOPPED
+        hint = Advice(wording, ("start", *stopped))
+        return UnavailableError(f"cannot reach {', '.join(names)}", hint, cause=cause)
 
     def _require_majority(self, voters: Sequence[str], reachable: Collection[str]) -> None:
         """Raise `UnavailableError` if the reachable voters cannot reach consensus."""
@@ -387,18 +384,15 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
 
 
 def _topology_changing_error(message: str) -> UnavailableError:
-    error = UnavailableError(message, "try again")
-    error._cause = FailureCause.TOPOLOGY_CHANGING
-    return error
+    return UnavailableError(message, "try again", cause=FailureCause.TOPOLOGY_CHANGING)
 
 
 def _silent_peers_error(names: Sequence[str]) -> UnavailableError:
-    error = UnavailableError(
+    return UnavailableError(
         f"cannot reach {', '.join(names)}",
         "resume any paused nodes and heal any network faults, then try again",
+        cause=FailureCause.SILENT_PEER,
     )
-    error._cause = FailureCause.SILENT_PEER
-    return error
 
 
 def _previews_force_removal(request: ChangeRequest) -> bool:

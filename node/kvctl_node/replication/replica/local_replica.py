@@ -365,9 +365,8 @@ class Replica:
                 f"the key's {siblings} siblings would total {size_bytes} bytes (the limit is "
                 f"{limits.record_bytes_max})"
             )
-        error = OverloadedError(message, hint="resolve the siblings, then retry")
-        error._cause = FailureCause.TOO_MANY_SIBLINGS
-        raise error
+        hint = "resolve the siblings, then retry"
+        raise OverloadedError(message, hint, cause=FailureCause.TOO_MANY_SIBLINGS)
 
     def store_minted(
         self,

@@ -44,7 +44,7 @@ def answer(members: str = "n1 n2 n3", **fields: Any) -> ChangesAnswer:
 def rejection(cause: FailureCause, hint: str = "") -> UnavailableError:
     """Return a node's rejection of a command, with the cause that the node reports."""
     error = UnavailableError("not now", hint)
-    error._cause = cause
+    error.cause = cause
     return error
 
 

@@ -11,7 +11,7 @@ from kvctl.cluster.membership.manager import _PARTWAY_HINT
 from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ContradictionError, WaitTimeoutError
-from kvctl.text.command_hints import JoinedHints
+from kvctl_node.advice import Advice
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -344,7 +344,7 @@ def test_cancel_cannot_bring_back_the_nodes_that_have_left():
 
 @pytest.mark.parametrize(
     ("hint", "parts"),
-    [("", 1), ("run `x`", 2), (JoinedHints("run `x`", _PARTWAY_HINT), 2)],
+    [("", 1), ("run `x`", 2), (Advice.join("run `x`", _PARTWAY_HINT), 2)],
 )
 def test_a_failed_undo_says_how_to_finish_the_rollback(hint, parts):
     cluster = stopped_partway(RECORD)

@@ -7,6 +7,7 @@ from kvctl.cluster.membership import restore_votes
 from kvctl.cluster.membership.diagnoses import membership_diagnoses
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import WaitTimeoutError
+from kvctl.text.command_hints import format_hint
 from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
@@ -147,7 +148,7 @@ def diagnose(cluster):
         assert item.subject == "shop" or item.subject in item.message
         assert item.message
         assert item.fix
-    return found
+    return [item._replace(fix=format_hint(item.fix, "shop")) for item in found]
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 import time
 from pathlib import Path
 
-from kvctl.client.outcome import has_cause
 from kvctl.cluster.monitoring.admin_client import AdminClient, rejection_error
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -29,4 +28,4 @@ def test_a_rejection_keeps_its_kind_and_its_cause() -> None:
     cause = FailureCause.LEAVING_NODE_STOPPED
     error = rejection_error("n1", Failed(0, FailureKind.UNAVAILABLE, "n2 is down", cause=cause))
     assert isinstance(error, UnavailableError)
-    assert has_cause(error, cause)
+    assert error.cause == cause

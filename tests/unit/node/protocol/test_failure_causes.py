@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.client.outcome import failure_error, has_cause
+from kvctl.client.outcome import failure_error
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, FailureCause
@@ -14,7 +14,7 @@ def test_the_cause_does_not_depend_on_the_wording(cause):
     error = failure_error(
         Failed(1, FailureKind.UNAVAILABLE, "reworded", cause=cause), "", writes=False
     )
-    assert [other for other in FailureCause if has_cause(error, other)] == [cause]
+    assert [other for other in FailureCause if error.cause == other] == [cause]
 
 
 def test_a_node_sends_the_cause_of_an_unknown_command():
