@@ -17,10 +17,10 @@
    names any disk that has just stalled its node.
 
 Startup time matters when `get` runs in a shell loop, so a command's module is imported only when
-the command runs. This is the standard way to defer imports: keep imports at the top of the file,
-and put each command in its own module or with commands that have the same dependencies. The few
-function-level imports state their reason in a PLC0415 lint suppression. Use `commands.scan` as a
-template for a new command.
+the command runs. Put each command in its own module, or with commands that have the same
+dependencies. Code that only some runs need, such as that for one option, an error or an extension,
+is imported inside a function, with a PLC0415 lint suppression. So is the client, which `--help`
+does not need. Use `commands.scan` as a template for a new command.
 
 Other modules:
 
