@@ -24,7 +24,7 @@ def fit_tables(page: str, width: int) -> str:
 
 
 def _cells(line: str) -> list[str]:
-    return [cell.strip() for cell in _CELL_BORDER.split(line)[1:-1]]
+    return [cell.strip().replace(r"\|", "|") for cell in _CELL_BORDER.split(line)[1:-1]]
 
 
 def _fits(rows: list[list[str]], width: int) -> bool:

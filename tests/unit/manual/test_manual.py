@@ -105,6 +105,11 @@ def test_a_table_becomes_a_list_only_if_it_does_not_fit() -> None:
     assert fit_tables(table, 20) == "* **`a_rather_long_name`**\\\n  *Kind:* gauge\n"
 
 
+def test_a_list_does_not_escape_a_pipe_as_its_table_did() -> None:
+    table = "| Task | Command |\n| --- | --- |\n| Count | `kvctl scan \\| wc -l` |\n"
+    assert fit_tables(table, 10) == "* **Count**\\\n  *Command:* `kvctl scan | wc -l`\n"
+
+
 def test_pages_are_shown_without_their_comments_and_pictures() -> None:
     assert [name for name in topics() if re.search(r"<!--|!\[", topic_text(name))] == []
 
