@@ -28,7 +28,7 @@ GUIDE_GROUPS = {
 """The pages in `guides`, by subject and in reading order."""
 
 REFERENCE_GROUPS = {
-    "Concepts": ("architecture", "guarantees", "performance", "glossary"),
+    "Concepts": ("architecture", "guarantees", "lost-disks", "performance", "glossary"),
     "Command line": ("commands", "coming-from", "troubleshooting", "benchmarks"),
     "Formats": ("settings", "scenarios", "json", "protocol"),
 }
