@@ -136,7 +136,7 @@ def read_config(stream: IO[bytes], source: str, *, needs_nodes: bool = True) -> 
 def encode_config(config: ClusterConfig) -> bytes:
     """Encode a configuration as JSON that `load_config` can read.
 
-    Clients read this file and reject unknown settings, so `gossip_fanout` appears only if it is set.
+    Clients read this file and reject unknown settings, so `gossip_fanout` appears only if set.
     """
     document = msgspec.to_builtins(config)
     if config.timing.gossip_fanout == TimingConfig().gossip_fanout:
