@@ -119,3 +119,15 @@ def test_detours_cost_nothing_while_no_node_is_slow(router):
     in_flight = Mock(spec=[])  # Iterating over it would raise.
     router.set_slow_nodes(set(), in_flight, 0.0)
     assert not router.write_order.is_pinning
+
+
+def test_key_stays_with_the_node_that_finished_its_write_until_the_pin_expires(router, replicas):
+    order, finished = router.write_order, put(node="n3")
+    order.begin_finishing(finished)
+    finished.done = True
+    order.end_finished(pinned_until=5.0)
+    router.set_slow_nodes(set(), (), 4.0)
+    assert order.is_pinning and names(router.preferred(put(), replicas)) == ["n3"]
+    assert names(router.preferred(get(), replicas)) == ["n1", "n2", "n3"]
+    router.set_slow_nodes(set(), (), 5.0)
+    assert not order.is_pinning and names(router.preferred(put(), replicas))[0] == "n1"
