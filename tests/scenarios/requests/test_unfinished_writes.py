@@ -113,6 +113,7 @@ def test_a_forwarder_relays_the_names_of_the_coordinator_and_the_silent_replicas
 
 def test_the_retry_stays_in_the_data_center_at_level_local():
     cluster, primaries = two_data_centers()
+    cluster.pause(next(node for node in cluster.primaries if node not in primaries))
     cluster.client.remember(10)
     result, _ = cluster.timed_put(level="local")
     [pending] = [pending for pending in cluster.client.remembered if pending.key]
