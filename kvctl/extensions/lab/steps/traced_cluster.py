@@ -246,7 +246,7 @@ class TracedCluster(SimulatedCluster):
         self.operator_events.append(action.event(name, at_ms=self.wall_ms, seq=seq))
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
-        if isinstance(reply, Failed) and reply.primary_quorums:
+        if isinstance(reply, Failed) and reply.redirect and reply.primary_quorums:
             self.time.after(LATENCY_S, partial(self._follow_redirect, name, reply))
             return
         super().on_reply(name, reply)
