@@ -25,7 +25,8 @@ from kvctl.cluster.monitoring.cluster_check import assess_cluster
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.cluster.repair import Replicas
 from kvctl.cluster.state.autoscale import AutoscaleDocument
-from kvctl.engine.base import Engine, EngineOptions
+from kvctl.engine import roles
+from kvctl.engine.base import Engine, EngineOptions, Need
 from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.change_request import (
@@ -237,7 +238,8 @@ class Cluster:
             `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
         with self._open() as engine:
-            return engine.up(options or self._up_options(), wait=wait)
+            options = options or self._up_options()
+            return roles.ClusterControl.of(engine).up(options, wait=wait)
 
     def down(self, *, purge: bool = False, grace_s: float = GRACE_S) -> DownDocument:
         """Stop all of the cluster's processes, including any that are missing from the registry.
@@ -250,7 +252,7 @@ class Cluster:
             grace_s: Seconds to wait after SIGTERM before sending SIGKILL.
         """
         with self._open() as engine:
-            return engine.down(purge=purge, grace_s=grace_s)
+            return roles.ClusterControl.of(engine).down(purge=purge, grace_s=grace_s)
 
     def remove(self) -> None:
         """Close the cluster's clients, stop its processes and delete its data. This is idempotent.
@@ -268,7 +270,7 @@ class Cluster:
             for name in dict.fromkeys([self.name, *(other.name for other in others)]):
                 engine = open_engine(self._engine_options()._replace(cluster=name))
                 with closing(engine), suppress(ClusterNotFoundError):  # never created, or removed
-                    engine.down(purge=True, grace_s=GRACE_S)
+                    roles.ClusterControl.of(engine).down(purge=True, grace_s=GRACE_S)
         finally:
             if temporary is not None:
                 temporary.remove()
@@ -297,7 +299,7 @@ class Cluster:
             self.start_all()
         with self._open() as engine:
             options = replace(self._up_options(), schema=self._options.schema)
-            engine.reset(options, self._initial_quorum)
+            roles.ClusterControl.of(engine).reset(options, self._initial_quorum)
 
     # ------------------------------------------------------------------ properties and clients
 
@@ -370,7 +372,7 @@ class Cluster:
     def environment(self) -> dict[str, str]:
         """Return the variables that point a program at the cluster, as `kvctl exec` sets them."""
         with self._open() as engine:
-            return dict(engine.environment())
+            return dict(roles.Environment.of(engine).environment())
 
     def admin_client(self) -> AdminClient:
         """Return a context manager that sends admin commands directly to the nodes."""
@@ -390,7 +392,7 @@ class Cluster:
             `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
         with self._open() as engine:
-            return engine.start(*nodes, wait=wait)
+            return roles.NodeControl.of(engine).start(*nodes, wait=wait)
 
     def stop(
         self, *nodes: str, for_s: float | None = None, grace_s: float = GRACE_S
@@ -402,7 +404,7 @@ class Cluster:
             grace_s: Seconds to wait after SIGTERM before sending SIGKILL.
         """
         with self._open() as engine:
-            stopped = engine.stop(*nodes, for_s=for_s, grace_s=grace_s)
+            stopped = roles.NodeControl.of(engine).stop(*nodes, for_s=for_s, grace_s=grace_s)
             return AffectedNodes(stopped, self._start_if_down)
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
@@ -419,7 +421,7 @@ class Cluster:
             `ClusterUnreachableError`: A running node uses an incompatible protocol version.
         """
         with self._open() as engine:
-            return engine.restart(*nodes, wait=wait, rolling=rolling)
+            return roles.NodeControl.of(engine).restart(*nodes, wait=wait, rolling=rolling)
 
     def kill(self, *nodes: str, for_s: float | None = None) -> AffectedNodes:
         """Crash nodes (by default, all) with SIGKILL, and wait until their processes have exited.
@@ -430,7 +432,8 @@ class Cluster:
             for_s: Seconds after which a background process starts the nodes again.
         """
         with self._open() as engine:
-            return AffectedNodes(engine.kill(*nodes, for_s=for_s), self._start_if_down)
+            killed = roles.NodeControl.of(engine).kill(*nodes, for_s=for_s)
+            return AffectedNodes(killed, self._start_if_down)
 
     def _start_if_down(self, nodes: Sequence[str]) -> None:
         down = set(self.nodes).intersection(nodes).difference(self.running_pids())
@@ -454,7 +457,8 @@ class Cluster:
             `ContradictionError`: A named node is not running.
         """
         with self._open() as engine:
-            return AffectedNodes(engine.pause(*nodes, for_s=for_s), self._resume_if_alive)
+            paused = roles.NodeControl.of(engine).pause(*nodes, for_s=for_s)
+            return AffectedNodes(paused, self._resume_if_alive)
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
         """Resume paused nodes (by default, all) with SIGCONT, and wait for their links.
@@ -463,7 +467,7 @@ class Cluster:
             `ContradictionError`: A named node has no process.
         """
         with self._open() as engine:
-            return engine.resume(*nodes)
+            return roles.NodeControl.of(engine).resume(*nodes)
 
     def wipe(self, *nodes: str, wait: bool = True, force: bool = False) -> tuple[str, ...]:
         """Delete the data on nodes to simulate disk loss.
@@ -486,7 +490,7 @@ class Cluster:
             hint = "specify the nodes to wipe, or call `reset()` to erase all data"
             raise InvalidRequestError("no nodes specified", hint=hint)
         with self._open() as engine:
-            return engine.wipe(*nodes, wait=wait, force=force)
+            return roles.NodeControl.of(engine).wipe(*nodes, wait=wait, force=force)
 
     # ------------------------------------------------------------------ membership
 
@@ -555,7 +559,8 @@ class Cluster:
 
     def _change_members(self, change: MembershipChange) -> None:
         with self._open() as engine:
-            execute_change(engine.members(), change, timeout_s=self.timeout_s, stacklevel=5)
+            members = roles.MembershipControl.of(engine).members()
+            execute_change(members, change, timeout_s=self.timeout_s, stacklevel=5)
 
     # ------------------------------------------------------------------ network faults
 
@@ -668,13 +673,13 @@ class Cluster:
         self,
         links: LinkSelector,
         options: FaultOptions,
-        needs: Capability = Capability.NETWORK_FAULTS,
+        needs: Need = roles.NetworkFaults,
     ) -> Injected:
         with self._open() as engine:
             engine.require(needs)
             if options.hidden:
-                engine.require(Capability.HIDDEN_FAULTS)
-            return engine.inject_fault(links, options)
+                engine.require(roles.HiddenFaults)
+            return roles.NetworkFaults.of(engine).inject_fault(links, options)
 
     def faults(self, *, reveal: bool = False) -> tuple[LinkFault, ...]:
         """Return the active faults, oldest first, with hits summed over all nodes.
@@ -686,8 +691,8 @@ class Cluster:
         """
         with self._open() as engine:
             if reveal:
-                engine.reveal_faults()
-            return engine.faults()
+                roles.HiddenFaults.of(engine).reveal_faults()
+            return roles.NetworkFaults.of(engine).faults()
 
     def heal(self, fault_id: str = "") -> Healed:
         """Heal the fault `fault_id`, or all of them, and wait for their links to work again.
@@ -698,7 +703,7 @@ class Cluster:
             `InvalidRequestError`: No fault has that ID.
         """
         with self._open() as engine:
-            return engine.heal(fault_id)
+            return roles.NetworkFaults.of(engine).heal(fault_id)
 
     # ------------------------------------------------------------------ data
 
@@ -726,7 +731,8 @@ class Cluster:
                 inspection, as on Cassandra.
         """
         with self._open() as engine:
-            return engine.inspect(as_bytes(key, "key"), timeout_s=_REQUEST_TIMEOUT_S).document
+            key = as_bytes(key, "key")
+            return roles.Copies.of(engine).inspect(key, timeout_s=_REQUEST_TIMEOUT_S).document
 
     def where(
         self,
@@ -780,7 +786,8 @@ class Cluster:
             `WaitTimeoutError`: The repair did not finish within `timeout_s`.
         """
         with self._open() as engine:
-            return engine.repair(*nodes, dc=dc, timeout_s=timeout_s, on_progress=lambda rows: None)
+            repairs = roles.Repair.of(engine)
+            return repairs.repair(*nodes, dc=dc, timeout_s=timeout_s, on_progress=lambda rows: None)
 
     def flush(self, *nodes: str, timeout_s: float = 30.0) -> StorageDocument:
         """Write the memtables of nodes (by default, all) to new SSTables, as `kvctl flush` does.
@@ -792,7 +799,7 @@ class Cluster:
             `WaitTimeoutError`: A node did not finish within `timeout_s`.
         """
         with self._open() as engine:
-            return engine.flush(*nodes, timeout_s=timeout_s)
+            return roles.StorageControl.of(engine).flush(*nodes, timeout_s=timeout_s)
 
     def compact(self, *nodes: str, timeout_s: float = 30.0) -> StorageDocument:
         """Merge each node's SSTables into one, as `kvctl compact` does.
@@ -800,7 +807,7 @@ class Cluster:
         The arguments and errors are those of `flush`. Call `flush` first to include recent writes.
         """
         with self._open() as engine:
-            return engine.compact(*nodes, timeout_s=timeout_s)
+            return roles.StorageControl.of(engine).compact(*nodes, timeout_s=timeout_s)
 
     def backup(self, directory: Path | str) -> BackupDocument:
         """Back up all records to `directory`, including every write acknowledged before the call.
@@ -949,7 +956,8 @@ class Cluster:
                 change without moving data.
             `ConfigError`: The resulting settings are invalid, such as R greater than N.
         """
-        return self._builtin().set_quorum(r=r, w=w, mode=mode, n=n)
+        wanted = {"quorum.n": n, "quorum.r": r, "quorum.w": w, "quorum.mode": mode}
+        return self._builtin().change_settings(wanted)
 
     def change_settings(self, wanted: Mapping[str, Any]) -> QuorumChange:
         """Change several settings atomically, as `kvctl config set` does.
@@ -967,7 +975,7 @@ class Cluster:
             `ConfigError`: The resulting settings are invalid.
         """
         with self._open() as engine:
-            return engine.change_settings(wanted)
+            return roles.Settings.of(engine).change_settings(wanted)
 
     def set_autoscale(self, **changes: Any) -> None:
         """Change the autoscaler's settings, and start or stop it accordingly.

@@ -179,10 +179,7 @@ class Invocation:
         """Return the engine, or raise `UnsupportedError` if it is not the built-in one."""
         from kvctl.cluster.engine import BuiltinEngine  # noqa: PLC0415 - help needs no engine
 
-        engine = self.engine
-        if not isinstance(engine, BuiltinEngine):
-            raise engine.unsupported("this operation")
-        return engine
+        return BuiltinEngine.of(self.engine)
 
     def report_error(self, error: StoreError) -> ExitCode:
         """Print an error without ending the command, and return the matching exit code."""

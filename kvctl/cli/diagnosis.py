@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import NO_RESPONSE_HINT
 from kvctl_node.advice import Advice, Hint, Words
@@ -40,9 +39,8 @@ def diagnose_unreachable(engine: Engine, error: ClusterUnreachableError) -> Clus
 
 def name_the_cause(engine: Engine, error: StoreError) -> None:
     """If an error's hint only refers the user to `kvctl status`, put its findings there instead."""
-    if Capability.STATUS in engine.capabilities:
-        with suppress(StoreError):  # The request's own error matters more, and leads to this one.
-            error.advice = _replace_referral(engine, error.advice)
+    with suppress(StoreError):  # The request's own error matters more, and leads to this one.
+        error.advice = _replace_referral(engine, error.advice)
 
 
 def _replace_referral(engine: Engine, hint: Hint) -> Hint:

@@ -14,8 +14,8 @@ from typing import Annotated, Any
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Between, Seconds
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.protocols import NodeLogs
+from kvctl.engine.roles import Logs
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -23,10 +23,8 @@ from kvctl_node.errors import ConfigError, InvalidRequestError
 POLL_INTERVAL_S = 0.2
 
 Tail = Annotated[int | None, "-n", "--tail", "Show only the last N lines.", Between(0)]
-Follow = Annotated[
-    bool, "-f", "--follow", "Keep printing new lines as they are written.", Capability.LOGS
-]
-Since = Annotated[Seconds | None, "Maximum age of the lines to show, such as 5m.", Capability.LOGS]
+Follow = Annotated[bool, "-f", "--follow", "Keep printing new lines as they are written.", Logs]
+Since = Annotated[Seconds | None, "Maximum age of the lines to show, such as 5m.", Logs]
 Line = tuple[Any, str, Any]
 """A (timestamp, node, content) tuple. Timestamps are comparable only within one kind of file."""
 

@@ -11,8 +11,8 @@
 Parameters before the `*` are positional arguments, and those after it are options. In the
 `Annotated` metadata, strings that start with a dash are the option's flags, which default to the
 parameter name. The last remaining string is the help text, and an optional string before it is the
-metavar. A function supplies shell completions. A `Capability` is required of the engine if the
-parameter is given. A Struct parameter is a group of options.
+metavar. A function supplies shell completions. A role or `Capability` is required of the engine if
+the parameter is given. A Struct parameter is a group of options.
 
 The type determines how the text is converted, so commands receive typed values:
 
@@ -37,6 +37,7 @@ write to the current directory. Empty arguments are therefore rejected, except f
 
 import os
 import sys
+from abc import ABCMeta
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from enum import EnumType
@@ -44,8 +45,9 @@ from inspect import Signature
 from math import inf, nan
 from pathlib import Path
 from types import NoneType
-from typing import Any, Literal, NamedTuple, NewType, get_args, get_origin
+from typing import Any, Literal, NamedTuple, NewType, cast, get_args, get_origin
 
+from kvctl.engine.base import Need
 from kvctl.engine.capabilities import Capability
 from kvctl.text.durations import (
     parse_duration,
@@ -176,9 +178,11 @@ class Parameter:
         self.metavar = (
             "".join(metavar) or self.metavar or _DEFAULT_METAVARS.get(self.kind, name.upper())
         )
-        self.completer: Completer | None = next((item for item in metadata if callable(item)), None)
-        self.needs = next((item for item in metadata if isinstance(item, Capability)), None)
-        """The capability that the engine must have if this parameter is given."""
+        needs = [item for item in metadata if isinstance(item, Capability | ABCMeta)]
+        self.needs = cast(Need, needs[0]) if needs else None
+        """The role or capability that the engine must have if this parameter is given."""
+        functions = (item for item in metadata if callable(item) and item not in needs)
+        self.completer: Completer | None = next(functions, None)
         self._repetition_hint = next(
             (item.hint for item in metadata if isinstance(item, IfRepeated)),
             "specify it once, and repeat the command for other values",

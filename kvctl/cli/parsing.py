@@ -12,8 +12,7 @@ from kvctl.cli.global_options import GlobalOptions, output_option
 from kvctl.cli.parameters import AFTER_OPTIONS, Parameter, RawValues
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import usage_hint
-from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Engine, Need
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import OutputFormat
 from kvctl.text.dashes import SubstitutedDash, find_substituted_dash
@@ -112,7 +111,7 @@ class Command:
         self.module = function.__module__
         self.function = function
         self.ignore_broken_pipe = False
-        self.needs: Capability | None = None
+        self.needs: Need | None = None
         """The capability that the engine must have, or None if the command needs no cluster."""
         self.unless: str | None = None
         """An option that makes the command use something other than the selected cluster."""

@@ -14,7 +14,7 @@ from importlib import import_module
 
 from kvctl.cli.parsing import Command, OptionParser, Rule
 from kvctl.cli.registry import COMMANDS
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Need
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat
 
@@ -38,7 +38,7 @@ def all_commands() -> Iterator[Command]:
 def command[CommandFunctionT: Callable[..., ExitCode | None]](
     name: str,
     *,
-    needs: Capability | None = None,
+    needs: Need | None = None,
     unless: str | None = None,
     ignore_broken_pipe: bool = False,
     diagrams: bool | Sequence[OutputFormat] = False,
@@ -49,8 +49,8 @@ def command[CommandFunctionT: Callable[..., ExitCode | None]](
     The function's docstring is the help text: the first line is the summary, and the examples are
     shown below the options. The function returns an exit code, or None for success.
 
-    `needs` is the capability that the cluster's engine must have. It is not checked if the option
-    named `unless` is given.
+    `needs` is the role or capability that the cluster's engine must have, or `Engine` for any
+    cluster. It is not checked if the option named `unless` is given.
 
     Set `ignore_broken_pipe` to keep the command running after stdout is closed. Use it for commands
     that make changes or whose exit code is their result. `diagrams` lists the diagram formats that

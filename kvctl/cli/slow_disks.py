@@ -10,8 +10,8 @@ from contextlib import closing
 
 from kvctl.analysis.event_format import blames_disk
 from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.event_parsing import read_event
+from kvctl.engine.roles import Events
 from kvctl.health.impairments import CLIENT_TIMEOUT_MS
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
@@ -22,7 +22,7 @@ from kvctl_node.protocol.events import WasStalled
 
 def name_slow_disks(engine: Engine, error: StoreError) -> None:
     """Add the disks that have just stalled their nodes to an error's message."""
-    if Capability.EVENTS not in engine.capabilities:
+    if not isinstance(engine, Events):
         return
     now_ms = time.time_ns() // 1_000_000
     try:

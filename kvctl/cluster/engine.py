@@ -11,7 +11,7 @@ so any number of engines and processes can manage the same cluster.
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
-from kvctl.engine.base import Engine
+from kvctl.engine import roles
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.paths import choose_cluster, cluster_directory, open_cluster
 
@@ -50,14 +50,27 @@ if TYPE_CHECKING:
     from kvctl_node.protocol.status import MemberBelief
 
 
-class BuiltinEngine(Engine):
+class BuiltinEngine(
+    roles.ClusterControl,
+    roles.NodeControl,
+    roles.MembershipControl,
+    roles.HiddenFaults,
+    roles.HintControl,
+    roles.StorageControl,
+    roles.BackgroundWork,
+    roles.Settings,
+    roles.Copies,
+    roles.Logs,
+    roles.Events,
+    roles.Environment,
+):
     """A named cluster of kvctl node processes on this host.
 
     Methods raise `WrongEngineError` if the cluster belongs to another engine.
     """
 
     label = "the built-in engine"
-    capabilities = frozenset(Capability) - {Capability.NODETOOL, Capability.KEYSPACES}
+    capabilities = frozenset(Capability) - {Capability.KEYSPACES}
 
     def __init__(self, options: EngineOptions) -> None:
         self.options = options
@@ -292,9 +305,6 @@ class BuiltinEngine(Engine):
             erase_cluster(state, quorum)
         self.up(UpOptions())
 
-    def delete_all(self) -> None:
-        self._replicas().delete_all()
-
     def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.nodes import start_nodes
 
@@ -470,16 +480,18 @@ class BuiltinEngine(Engine):
 
     # ------------------------------------------------------------------ settings
 
-    def set_quorum(
-        self,
-        *,
-        r: int | None = None,
-        w: int | None = None,
-        mode: str | None = None,
-        n: int | None = None,
-    ) -> QuorumChange:
-        numbers = {"quorum.n": n, "quorum.r": r, "quorum.w": w}
-        return self.change_settings({**numbers, "quorum.mode": mode})
+    def settings(self, *names: str) -> Mapping[str, object]:
+        from kvctl.engine.config_diff import setting_values
+
+        values = setting_values(self.config)
+        return {name: values[name] for name in names or values}
+
+    def change_settings(self, wanted: Mapping[str, Any]) -> QuorumChange:
+        from kvctl.cluster.config.apply import change_settings
+
+        with self._lock() as state:
+            state.reject_other_releases()
+            return change_settings(state, wanted)
 
     # ------------------------------------------------------------------ built-in engine only
 
@@ -492,20 +504,6 @@ class BuiltinEngine(Engine):
         from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 
         return AdminClient(*self.open(), timeout_s=timeout_s or RESPONSE_TIMEOUT_S)
-
-    def settings(self, *names: str) -> Mapping[str, object]:
-        from kvctl.engine.config_diff import setting_values
-
-        values = setting_values(self.config)
-        return {name: values[name] for name in names or values}
-
-    def change_settings(self, wanted: Mapping[str, Any]) -> QuorumChange:
-        """Change settings atomically. See `Cluster.change_settings`."""
-        from kvctl.cluster.config.apply import change_settings
-
-        with self._lock() as state:
-            state.reject_other_releases()
-            return change_settings(state, wanted)
 
     def set_gateway[SettingsT: (GatewaySettings, HttpGatewaySettings)](
         self, kind: GatewayKind[SettingsT], settings: SettingsT | None

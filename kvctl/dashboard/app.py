@@ -66,7 +66,7 @@ from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import NodeControl
 
 if TYPE_CHECKING:
     from kvctl.dashboard.node_queries import Lookups
@@ -212,7 +212,7 @@ class KvctlApp(TerminalApp):
     @property
     def can_control_nodes(self) -> bool:
         """Whether to offer the keys and menu items that stop nodes and inject faults."""
-        is_managed = self._engine is None or Capability.NODE_CONTROL in self._engine.capabilities
+        is_managed = self._engine is None or isinstance(self._engine, NodeControl)
         return is_managed and not self.actions.is_read_only
 
     def create_first_page(self) -> Page:
@@ -482,11 +482,11 @@ class KvctlApp(TerminalApp):
 
     def action_traffic(self) -> None:
         """Toggle the traffic, unless one keystroke would write to a cluster that others manage."""
-        if self._engine is None or Capability.NODE_CONTROL in self._engine.capabilities:
+        if self._engine is None or isinstance(self._engine, NodeControl):
             self.traffic.toggle()
         else:
-            feature = Capability.NODE_CONTROL.value
-            self.status.show_error(self._engine.unsupported(feature, "background traffic"))
+            error = self._engine.unsupported(NodeControl.feature, "background traffic")
+            self.status.show_error(error)
 
     async def action_slow_motion(self) -> None:
         await self.slow_motion.toggle()

@@ -33,6 +33,7 @@ from kvctl.engine.base import STATUS_TIMEOUT_S, EngineOptions
 from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import open_engine
+from kvctl.engine.roles import Events
 from kvctl.errors import ExitCode
 from kvctl.paths import cluster_directory, home_directory
 from kvctl.paths.selection import is_temporary_home
@@ -191,7 +192,7 @@ def _cluster_name(run: Invocation, keyspace: str | None) -> str:
     """Return the selected cluster's name or URL. Raise `StoreError` if it cannot be opened."""
     with closing(run.engine) as engine:
         name = _check_cluster(engine, keyspace)
-        return run.builtin().open()[0].name if Capability.EVENTS in engine.capabilities else name
+        return run.builtin().open()[0].name if isinstance(engine, Events) else name
 
 
 def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
@@ -203,7 +204,7 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
         KvctlApp(feed, clock=wall_clock_ms, ascii=options.ascii).run()
         return ExitCode.DONE
     if options.record is not None:
-        run.engine.require(Capability.EVENTS, "--record")
+        run.engine.require(Events, "--record")
     name, recorder = _cluster_name(run, options.keyspace), None
     with ExitStack() as resources:
         if options.record is not None:
@@ -257,7 +258,7 @@ def create_live_app(name: str, *, keyspace: str | None = None, **options: Any) -
 
 
 def _create_feed(name: str, new_engine: "Callable[[], Engine]", keyspace: str | None) -> "Feed":
-    if Capability.EVENTS in new_engine().capabilities:
+    if isinstance(new_engine(), Events):
         return LiveFeed(name, clock=wall_clock_ms, look_up=partial(_inspect_process, name))
     from kvctl.dashboard.feeds.survey import SurveyFeed  # noqa: PLC0415 - fast startup
 

@@ -11,7 +11,9 @@ from textual.binding import Binding, BindingType
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key, to_bindings
+from kvctl.engine.base import Need
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Logs, NetworkFaults
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
@@ -73,10 +75,9 @@ REPLAY_KEYS = (
     Key("< >", "speed", "speed({})", about="Slow down or speed up a replay."),
     Key("space", "pause", about="Pause or resume a replay."),
 )
-_NEEDS = {
-    "browse": Capability.KEY_VALUE,
-    "show_selected_node('logs')": Capability.LOGS,
-    "partition": Capability.NETWORK_FAULTS,
+_NEEDS: dict[str, Need] = {
+    "show_selected_node('logs')": Logs,
+    "partition": NetworkFaults,
     "link": Capability.LINK_DELAY,
     "create_conflict": Capability.SIBLINGS,
     "slow_motion": Capability.SLOW_MOTION,
@@ -121,7 +122,7 @@ def is_supported(key: Key, engine: "Engine | None") -> bool:
     """Return False if `engine` lacks the key's feature. The lab and a replay have no engine."""
     if engine is None:
         return key.action not in _NEEDS_ENGINE
-    return key.action not in _NEEDS or _NEEDS[key.action] in engine.capabilities
+    return key.action not in _NEEDS or engine.supports(_NEEDS[key.action])
 
 
 def is_permitted(key: Key, *, can_act: bool, is_web: bool) -> bool:

@@ -22,6 +22,7 @@ from kvctl.cluster.engine import BuiltinEngine
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, connect
 from kvctl.dashboard.key_reports import HistoryFollower, KeyReport
 from kvctl.dashboard.sibling_events import CoordinatorEvents
+from kvctl.engine.roles import Copies, Events, Logs
 from kvctl.processes.logs import with_timestamps
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.errors import StoreError
@@ -60,7 +61,7 @@ class Lookups:
 
     @cached_property
     def _logs(self) -> "NodeLogs":
-        return self._engine.logs()
+        return Logs.of(self._engine).logs()
 
     def _connect(self) -> "KeyValueClient":
         """Return a client that faults on client links do not affect, if the engine has them."""
@@ -112,10 +113,11 @@ class Lookups:
             if self._follower is not None and self._follower.key != key:
                 self._follower.close()
                 self._follower = None
-            self._follower = self._follower or HistoryFollower(key, self._engine.events())
+            if self._follower is None:
+                self._follower = HistoryFollower(key, Events.of(self._engine).events())
             history = self._follower.read()
         try:
-            copies = self._engine.inspect(key.encode(), timeout_s=REQUEST_TIMEOUT_S)
+            copies = Copies.of(self._engine).inspect(key.encode(), timeout_s=REQUEST_TIMEOUT_S)
         except StoreError as error:
             return KeyReport(key, problem=error.message, history=history)
         return KeyReport(key, copies, history=history)

@@ -1,15 +1,15 @@
 """The interface between kvctl and the systems that it runs on, and the types in that interface.
 
 Commands, the dashboard and `kvctl.Cluster` all reach a cluster through an `Engine`. A command
-declares the `Capability` that it needs, and never checks which engine it has. This package imports
-no engine: the built-in one is in `kvctl.cluster`, and Cassandra's is in
-`kvctl.extensions.cassandra`. To add an engine, subclass `Engine`, list its capabilities, implement
-their methods, and add it to the table in `registry`.
+declares the role or `Capability` that it needs. This package imports no engine: the built-in one is
+in `kvctl.cluster`, and Cassandra's is in `kvctl.extensions.cassandra`. To add an engine, inherit
+from its roles, implement their methods, list its capabilities, and add it to `registry`.
 
 The interface:
 
-* `base`: the `Engine` class, and the options that open one.
-* `capabilities`: what an engine can support, and the methods that each capability requires.
+* `base`: the operations that every `Engine` has, and the options that open one.
+* `roles`: the groups of operations that only some engines have, such as `NodeControl`.
+* `capabilities`: the features that need no methods, such as most options.
 * `registry`: the table of engines, and `open_engine`, which selects one by cluster name or URL.
 * `protocols`: the client, ring, membership and log objects that an engine returns.
 * `inventory`: what `kvctl ls` and `kvctl doctor` need from an engine.
@@ -38,6 +38,6 @@ Its arguments and results:
 * `repair_progress`: the keys done, the total and the time left of a rebuild, join or repair.
 * `node_survey`: what the dashboard displays about an engine that it polls.
 
-`kvctl get` imports `base`, `capabilities`, `registry`, `caller` and `node_selectors`, so keep their
-imports light.
+`kvctl get` imports `base`, `roles`, `capabilities`, `registry`, `caller` and `node_selectors`, so
+keep their imports light.
 """

@@ -2,6 +2,7 @@
 
 from kvctl.engine.base import Engine
 from kvctl.engine.reports import UpReport
+from kvctl.engine.roles import ClusterControl, NetworkFaults
 from kvctl.engine.up_options import UpOptions
 
 
@@ -10,8 +11,9 @@ def recover(engine: Engine, *, timeout_s: float) -> UpReport:
 
     Raises `ClusterNotFoundError` instead of creating the cluster.
     """
-    engine.heal()
-    report = engine.up(UpOptions())
+    network = NetworkFaults.of(engine)
+    network.heal()
+    report = ClusterControl.of(engine).up(UpOptions())
     engine.wait("ready", timeout_s=timeout_s)
-    engine.finish_healing(timeout_s=timeout_s)
+    network.finish_healing(timeout_s=timeout_s)
     return report

@@ -1,4 +1,4 @@
-"""`UpOptions`, the argument of `Engine.up`."""
+"""`UpOptions`, the argument of `ClusterControl.up`."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

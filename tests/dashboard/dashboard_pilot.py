@@ -29,6 +29,7 @@ from kvctl.analysis.cluster_view.observation import (
 from kvctl.analysis.keys.hinted_keys import HintedKeys
 from kvctl.analysis.merkle.merkle_diff import LevelDiff, TreeComparison, TreePosition, trace_path
 from kvctl.client.results import make_version
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.actions.key_requests import Dot
 from kvctl.dashboard.app import KvctlApp
@@ -38,6 +39,7 @@ from kvctl.dashboard.key_reports import KeyHistory, KeyReport
 from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.narration_pane import Narration
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.faults import FaultOptions
@@ -66,6 +68,7 @@ class FakeCluster:
     """An engine that records calls. Each call waits for `gate` and raises `error`, if set."""
 
     capabilities = frozenset(Capability)
+    supports, require = Engine.supports, Engine.require
 
     def __init__(self) -> None:
         self.calls: list[tuple[object, ...]] = []
@@ -93,9 +96,6 @@ class FakeCluster:
     def members(self) -> FakeCluster:
         return self
 
-    def require(self, capability: Capability, usage: str = "") -> None:
-        assert capability in self.capabilities
-
     def close(self) -> None:
         pass
 
@@ -107,6 +107,9 @@ class FakeCluster:
         if links.kind != "link":
             assert effect.pop("drop")
         return self._do(links.kind, *map(",".join, links.words), **effect)
+
+    def change_settings(self, wanted: dict[str, object]) -> None:
+        self.set_quorum(**{name.removeprefix("quorum."): value for name, value in wanted.items()})
 
     def set_quorum(self, **changes: object) -> None:
         self._do("set_quorum", **changes)
@@ -174,6 +177,10 @@ class FakeCluster:
 
     def delete(self, key: str, **_: object) -> SimpleNamespace:
         return self.put(key, None)
+
+
+for role in BuiltinEngine.__bases__:
+    role.register(FakeCluster)
 
 
 class FakeLookups:

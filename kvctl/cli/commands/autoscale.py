@@ -12,6 +12,7 @@ from kvctl.cluster.config.value_check import check_values
 from kvctl.cluster.lifecycle.sidecars import autoscale_document
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Settings
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl_node.advice import Advice
@@ -55,7 +56,8 @@ def on(
       kvctl autoscale on --dry-run          only report the decisions
     """
     given = {"min": min, "max": max, "high": high, "low": low, "enabled": True, "dry_run": dry_run}
-    run.engine.change_settings({f"autoscale.{name}": value for name, value in given.items()})
+    changes = {f"autoscale.{name}": value for name, value in given.items()}
+    Settings.of(run.engine).change_settings(changes)
     if not run.out.is_silent:
         status(run)
 
@@ -73,7 +75,7 @@ def off(run: Invocation) -> None:
     Examples:
       kvctl autoscale off
     """
-    run.engine.change_settings({"autoscale.enabled": False})
+    Settings.of(run.engine).change_settings({"autoscale.enabled": False})
     run.out.note_if_table("autoscaling is off; the current nodes stay in the cluster")
 
 

@@ -8,7 +8,7 @@ from kvctl.cli.commands.batch_line import ALLOWED_COMMANDS, LineOutcome, LineRun
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH
 from kvctl.cli.registration import command
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.plural import pluralize
@@ -18,7 +18,7 @@ from kvctl_node.errors import IndeterminateError, InvalidRequestError
 _INPUT_HINT = "specify a file with one command per line, or pipe the commands in"
 
 
-@command("batch", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
+@command("batch", needs=Engine, ignore_broken_pipe=True)
 def batch(
     run: Invocation,
     file: Annotated[Path, "FILE", "File of commands (default: standard input)."] = STDIN_PATH,

@@ -33,7 +33,7 @@ from kvctl.cluster.config.quorum_overlap import (
 )
 from kvctl.cluster.config.value_check import check_values
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.config_diff import (
     CHANGEABLE,
     EXPLAINED,
@@ -43,6 +43,7 @@ from kvctl.engine.config_diff import (
     setting_values,
     with_setting,
 )
+from kvctl.engine.roles import Settings
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, ContradictionError, ExitCode, KvctlError
@@ -135,7 +136,7 @@ def _check_as_up_would(run: Invocation, file: ConfigFile) -> ClusterConfig:
     return config
 
 
-@command("show", needs=Capability.SETTINGS)
+@command("show", needs=Settings)
 def show(run: Invocation) -> None:
     """Show the cluster's configuration, including ports.
 
@@ -143,9 +144,9 @@ def show(run: Invocation) -> None:
       kvctl config show
       kvctl config show -o json | jq .quorum
     """
-    values = run.engine.settings()
+    values = Settings.of(run.engine).settings()
     rows = [(name, _format_value(run, value)) for name, value in values.items()]
-    document = run.builtin().config if _is_builtin(run) else ServerSettingsDocument(dict(values))
+    document = run.engine.config if _is_builtin(run) else ServerSettingsDocument(dict(values))
     run.out.result(document, Table(("SETTING", "VALUE"), rows))
 
 
@@ -164,7 +165,7 @@ def _complete_setting_names(cluster: str | None) -> Sequence[str]:
     return list(setting_values(open_cluster(cluster)[1]))
 
 
-@command("get", needs=Capability.SETTINGS)
+@command("get", needs=Settings)
 def get(
     run: Invocation,
     names: Annotated[
@@ -181,8 +182,8 @@ def get(
       kvctl config get timing.gossip_interval_ms n1.capacity
     """
     if _is_builtin(run):
-        names = tuple(_full_name(name, run.engine.settings()) for name in names)
-    values = run.engine.settings(*names)
+        names = tuple(_full_name(name, Settings.of(run.engine).settings()) for name in names)
+    values = Settings.of(run.engine).settings(*names)
     for name in names:
         run.out.item(SettingDocument(name, values[name]), _format_value(run, values[name]))
 
@@ -227,7 +228,7 @@ def _unknown_setting_error(name: str, known: Sequence[str]) -> InvalidRequestErr
     return InvalidRequestError(f"unknown setting {name!r}", hint=hint)
 
 
-@command("set", needs=Capability.SETTINGS, ignore_broken_pipe=True)
+@command("set", needs=Settings, ignore_broken_pipe=True)
 def set_(
     run: Invocation,
     settings: Annotated[
@@ -257,7 +258,7 @@ def set_(
     existing: Collection[str] = ()
     # A usage error takes precedence over a missing cluster, which `_apply` reports afterward.
     with suppress(ClusterNotFoundError):
-        existing = run.engine.settings()
+        existing = Settings.of(run.engine).settings()
     return _apply(run, parse_changes(settings, existing))
 
 
@@ -291,7 +292,7 @@ def parse_changes(settings: Sequence[str], existing: Collection[str] = ()) -> Ma
     return parse_settings(words, {"n": "quorum.n", **CHANGEABLE}, existing)
 
 
-@command("edit", needs=Capability.SETTINGS, ignore_broken_pipe=True)
+@command("edit", needs=Settings, ignore_broken_pipe=True)
 def edit(run: Invocation) -> ExitCode:
     """Edit cluster settings in $EDITOR and apply the changes.
 
@@ -302,7 +303,8 @@ def edit(run: Invocation) -> ExitCode:
     Examples:
       EDITOR=nano kvctl config edit
     """
-    values = {name: _format_value(run, value) for name, value in run.engine.settings().items()}
+    current = Settings.of(run.engine).settings()
+    values = {name: _format_value(run, value) for name, value in current.items()}
     is_builtin = _is_builtin(run)
     names = CHANGEABLE.values() if is_builtin else values
     folder = Path(tempfile.mkdtemp(prefix="kvctl-"))
@@ -371,8 +373,8 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
     """Apply the settings and print the result. Return exit code 1 if a node did not confirm."""
     if not _is_builtin(run):
         return _apply_to_server(run, settings)
-    before = run.builtin().config
-    change = run.engine.change_settings(settings)
+    before = run.engine.config
+    change = Settings.of(run.engine).change_settings(settings)
     quorum, deferred = change.quorum, change.at_start or {}
     needs_start = {
         name for name in deferred if not name.startswith("autoscale.")
@@ -410,12 +412,12 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
         for note in slow_write_notes(after):
             run.out.note(note)
     if "allow_stale" in settings:
-        run.out.note(describe_allow_stale(run.builtin().config))
+        run.out.note(describe_allow_stale(run.engine.config))
     confirmed_by = ",".join(change.confirmed) or "-"
     row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
     table = Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row])
     if not sets_quorum and run.out.format is OutputFormat.TABLE:  # Scripts rely on the quorum row.
-        values = run.engine.settings(*settings)
+        values = Settings.of(run.engine).settings(*settings)
         rows = [(name, _format_value(run, values[name])) for name in settings]
         table = Table(("SETTING", "VALUE"), rows)
     run.out.action_result(change, table)
@@ -423,7 +425,7 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
 
 
 def _apply_to_server(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
-    change = run.engine.change_settings(settings)
+    change = Settings.of(run.engine).change_settings(settings)
     rows = [(name, value) for name, value in settings.items()]
     run.out.action_result(change, Table(("SETTING", "VALUE"), rows))
     if change.at_start and run.engine.running_nodes():

@@ -16,6 +16,7 @@ from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import describe_dot, format_sibling
 from kvctl.client import GetResult
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Events
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
 from kvctl.text.dots import format_dot
 
@@ -91,7 +92,7 @@ class _ClockFinder:
 
     @cached_property
     def _logged(self) -> LoggedWrites:
-        return LoggedWrites(self._run.engine.events())
+        return LoggedWrites(Events.of(self._run.engine).events())
 
     def of(self, result: GetResult) -> VersionClocks:
         writes = list(map(parse_write, self._logged.of(result.text)))

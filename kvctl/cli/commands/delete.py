@@ -23,6 +23,7 @@ from kvctl.cli.registration import command, prechecks, validates
 from kvctl.cli.render.siblings import let_key_decide, run_write, show_put
 from kvctl.cli.stdin_arguments import reject_dash
 from kvctl.cli.suggestions import usage_hint
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl_node.advice import Advice, Hint
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from kvctl.client.operations import WriteOptions
 
 
-@command("del", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
+@command("del", needs=Engine, ignore_broken_pipe=True)
 def delete(
     run: Invocation,
     key: Annotated[bytes | None, "KEY", "Key to delete."] = None,

@@ -5,12 +5,12 @@ from typing import Annotated
 from kvctl.cli.confirm import require_name_if_ephemeral, require_named_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import ClusterControl
 from kvctl.text.node_names import summarize_list
 from kvctl_node.advice import Advice
 
 
-@command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
+@command("down", needs=ClusterControl, ignore_broken_pipe=True)
 def down(
     run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
 ) -> None:
@@ -30,7 +30,7 @@ def down(
         require_named_cluster(run, "down")
     else:
         require_name_if_ephemeral(run, "down")
-    report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
+    report = ClusterControl.of(run.engine).down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
         run.out.warn(
             f"killed {summarize_list(report.killed)} after the graceful shutdown timed out"

@@ -13,7 +13,7 @@ from kvctl.cli.registration import command
 from kvctl.cli.target_client import connect
 from kvctl.client.batch_protocols import KeyRecord
 from kvctl.client.scans import pages_of
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.text.plural import pluralize
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _FILE_NAME = r"\.\.?/.*|.*\.(jsonl?|ndjson|[ct]sv|tab|txt|[gx]z|bz2|zst|zip|out|dump|bak)"
 
 
-@command("dump", needs=Capability.KEY_VALUE, unless="target")
+@command("dump", needs=Engine, unless="target")
 def dump(
     run: Invocation,
     prefix: Prefix = b"",

@@ -17,9 +17,9 @@ from kvctl.cli.options import complete_from, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command, validates
 from kvctl.client.arguments import check_key
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.event_parsing import ALL_EVENT_KINDS, read_event
 from kvctl.engine.operator_events import OPERATOR
+from kvctl.engine.roles import Events
 from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat, escape_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
@@ -28,7 +28,7 @@ from kvctl_node.protocol.events import NodeEvent
 _KINDS = tuple(ALL_EVENT_KINDS)
 
 
-@command("events", needs=Capability.EVENTS, diagrams=True)
+@command("events", needs=Events, diagrams=True)
 def events(
     run: Invocation,
     *,
@@ -62,7 +62,7 @@ def events(
     is_diagram = run.out.format in DIAGRAM_FORMATS
     if key is not None:
         check_key(key, run.engine.config.limits.key_bytes_max)
-    files = run.engine.events_and_actions(*node)
+    files = Events.of(run.engine).events_and_actions(*node)
     begin_ms = (time.time() - since) * 1000 if since is not None else 0
     is_brief = run.out.format is OutputFormat.TABLE and not kind
 

@@ -10,7 +10,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Parameter, RawValues
 from kvctl.cli.parsing import extract_options
 from kvctl.cli.registration import command
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Environment
 from kvctl.gateway.gateway_types import HTTP_VARIABLES
 from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
@@ -23,7 +23,7 @@ def _split_program(
     return extract_options(name, words, options, given, interspersed=False)
 
 
-@command("exec", needs=Capability.EXEC, parser=_split_program)
+@command("exec", needs=Environment, parser=_split_program)
 def execute(
     run: Invocation,
     words: Annotated[list[str], "CMD...", "Command to run and its arguments."],
@@ -44,7 +44,7 @@ def execute(
     """
     config = run.engine.config
     inherited = {name: value for name, value in os.environ.items() if name not in HTTP_VARIABLES}
-    environment = {**inherited, **run.engine.environment()}
+    environment = {**inherited, **Environment.of(run.engine).environment()}
     sys.stdout.flush()
     try:
         # Python ignores these signals, and the program would inherit that. Installing a handler

@@ -24,6 +24,7 @@ from kvctl.engine.faults import FaultOptions, Injected, disk_effect, new_fault
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import assume_nodes, expand_selectors, node_groups
 from kvctl.engine.reports import DEAD, STOPPED
+from kvctl.engine.roles import HiddenFaults, NetworkFaults
 from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import split_list, summarize_list
@@ -44,11 +45,11 @@ Hidden = Annotated[
     bool,
     "Show only the fault's symptoms, until it ends or `kvctl faults --reveal` reveals it. See "
     "`kvctl help game-day`.",
-    Capability.HIDDEN_FAULTS,
+    HiddenFaults,
 ]
 
 
-@command("partition", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
+@command("partition", needs=NetworkFaults, ignore_broken_pipe=True)
 def partition(
     run: Invocation,
     groups: Annotated[list[str], "NODE,...", "Groups of nodes to separate.", known_nodes],
@@ -93,7 +94,7 @@ def _precheck_partition(run: Invocation, groups: list[str]) -> None:
     _precheck_fault(run, LinkSelector.parse("partition", groups), FaultOptions(drop=True))
 
 
-@command("isolate", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
+@command("isolate", needs=NetworkFaults, ignore_broken_pipe=True)
 def isolate(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to isolate.", known_nodes],
@@ -189,7 +190,7 @@ class EffectOptions(Struct, frozen=True):
         return options
 
 
-@command("link", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
+@command("link", needs=NetworkFaults, ignore_broken_pipe=True)
 def link(
     run: Invocation,
     links: Annotated[
@@ -301,13 +302,13 @@ def _precheck_fault(run: Invocation, selector: LinkSelector, options: FaultOptio
     """Validate a fault for a cluster that has every node, data center and zone that it names."""
     names, groups = assume_nodes(selector.node_selectors())
     links = selector.resolve(names, groups)
-    run.engine.check_fault(links, options)
+    NetworkFaults.of(run.engine).check_fault(links, options)
     new_fault(options, "f1", selector.kind, links, selector.resolve_hosts(names, groups))
 
 
 def _inject(run: Invocation, selector: LinkSelector, options: FaultOptions) -> None:
     """Inject a fault and print it, or only its ID if it is hidden."""
-    injected = run.engine.inject_fault(selector, options)
+    injected = NetworkFaults.of(run.engine).inject_fault(selector, options)
     if options.hidden:
         injected = Injected(injected.fault.redacted(), told=(), later=())
     fault = injected.fault
@@ -326,12 +327,12 @@ def _inject(run: Invocation, selector: LinkSelector, options: FaultOptions) -> N
         )
 
 
-@command("faults", needs=Capability.NETWORK_FAULTS)
+@command("faults", needs=NetworkFaults)
 def faults(
     run: Invocation,
     *,
     reveal: Annotated[
-        bool, "Make the hidden faults visible, without healing them.", Capability.HIDDEN_FAULTS
+        bool, "Make the hidden faults visible, without healing them.", HiddenFaults
     ] = False,
 ) -> None:
     """List active faults and how many messages each affected.
@@ -346,15 +347,15 @@ def faults(
       kvctl faults -o json | jq '.faults[].hits'
     """
     if reveal:
-        run.engine.reveal_faults()
-    active = run.engine.faults()
+        HiddenFaults.of(run.engine).reveal_faults()
+    active = NetworkFaults.of(run.engine).faults()
     table = Table.from_items(active, fault_columns(run.engine.config.names))
     run.out.result(FaultsDocument(active), table, active)
     if not active:
         run.out.note_if_table("no active faults")
 
 
-@command("heal", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
+@command("heal", needs=NetworkFaults, ignore_broken_pipe=True)
 def heal(
     run: Invocation,
     fault: Annotated[str, "ID", "ID of the fault to remove (default: all faults)."] = "",
@@ -374,7 +375,7 @@ def heal(
       kvctl heal f2       remove one fault
     """
     try:
-        healed = run.engine.heal(fault)
+        healed = NetworkFaults.of(run.engine).heal(fault)
     except InvalidRequestError as error:
         if fault in ("all", *run.engine.config.names):
             hint = Advice(
@@ -409,8 +410,6 @@ def _healed_columns(members: Collection[str]) -> Columns:
 
 def _revival_hint(engine: Engine, node: str = "") -> Hint:
     """Name the commands that bring back the nodes that are down or paused, or only `node`."""
-    if Capability.STATUS not in engine.capabilities:
-        return ""
     nodes = engine.status(timeout_s=_PROCESS_STATE_TIMEOUT_S).nodes
     if all(row.state in (DEAD, STOPPED) for row in nodes):
         return Advice("no node is running; run {} to start the cluster", ("up",))

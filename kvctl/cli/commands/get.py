@@ -31,6 +31,7 @@ from kvctl.cli.render.siblings import (
     show_siblings,
 )
 from kvctl.cli.suggestions import equivalent_hint, hint_for_pattern
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.terminal.output import OutputFormat, escape_line
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
     from kvctl_node.config.data_centers import Quorum
 
 
-@command("get", needs=Capability.KEY_VALUE)
+@command("get", needs=Engine)
 def get(
     run: Invocation,
     keys: Annotated[list[bytes], "KEY", "One or more keys to read."],

@@ -12,6 +12,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain
 from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
@@ -40,7 +41,7 @@ SuspicionEvents = Mapping[tuple[str, str], Sequence[NodeEvent]]
 """The suspect and down events for each (viewer, member) pair since the member was last alive."""
 
 
-@command("gossip", needs=Capability.GOSSIP)
+@command("gossip", needs=Engine)
 def gossip(
     run: Invocation,
     *,

@@ -8,12 +8,12 @@ from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
 from kvctl.cli.render.hint_queues import by_reason, show_hints
 from kvctl.cluster.hint_states import REMEDIES
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import HintControl
 from kvctl.errors import ExitCode
 from kvctl_node.advice import Advice
 
 
-@command("handoff", needs=Capability.HINT_CONTROL, ignore_broken_pipe=True)
+@command("handoff", needs=HintControl, ignore_broken_pipe=True)
 def handoff(
     run: Invocation,
     nodes: Annotated[
@@ -29,7 +29,7 @@ def handoff(
       kvctl handoff
       kvctl handoff n4
     """
-    remaining = run.engine.deliver_hints(*nodes, timeout_s=run.wait_timeout_s)
+    remaining = HintControl.of(run.engine).deliver_hints(*nodes, timeout_s=run.wait_timeout_s)
     show_hints(run, remaining, is_query=False)
     if remaining.silent:
         run.out.warn(

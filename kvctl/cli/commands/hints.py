@@ -8,21 +8,22 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_hints
 from kvctl.cli.render.hint_queues import by_reason, show_hints
 from kvctl.cluster.hint_states import HintState
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Engine
+from kvctl.engine.roles import HintControl
 from kvctl.errors import ExitCode
 from kvctl.schemas.replication import HintFilesDocument, HintsDocument
 from kvctl.text.plural import pluralize
 from kvctl_node.advice import Advice
 
 
-@command("hints", needs=Capability.HINTS, ignore_broken_pipe=True)
+@command("hints", needs=Engine, ignore_broken_pipe=True)
 def hints(
     run: Invocation,
     action: Annotated[
         Literal["hold", "release"] | None,
         "[hold|release]",
         "`hold` pauses hint delivery and `release` resumes it.",
-        Capability.HINT_CONTROL,
+        HintControl,
     ] = None,
     *,
     explain: Explain = False,
@@ -48,7 +49,7 @@ def hints(
     if action is None:
         document = run.engine.hints(timeout_s=run.options.timeout)
     else:
-        document = run.engine.hold_hints(action == "hold")
+        document = HintControl.of(run.engine).hold_hints(action == "hold")
     show_hints(run, document, is_query=action is None)
     if action is not None:
         # A node without a process needs no request, because it starts with delivery on.

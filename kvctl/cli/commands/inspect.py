@@ -17,8 +17,8 @@ from kvctl.analysis.keys.stored_records import describe_record
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
 from kvctl.cli.registration import command, validates
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import stored_versions
+from kvctl.engine.roles import Copies
 from kvctl.errors import ExitCode
 from kvctl.schemas.copies import NodeRecordDocument
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
@@ -33,7 +33,7 @@ _NODE_HEADINGS = ("KEY", "VERSION", "HINT FOR", "VALUE")
 _PADDED_WIDTH_MAX = 40
 
 
-@command("inspect", needs=Capability.COPIES)
+@command("inspect", needs=Copies)
 def inspect(
     run: Invocation,
     key: Annotated[bytes | None, "KEY", "Key whose copies to compare."] = None,
@@ -90,7 +90,7 @@ def _validate(key: bytes | None, node: str | None, prefix: bytes) -> None:
 
 def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
     out = run.out
-    copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
+    copies = Copies.of(run.engine).inspect(key, timeout_s=run.request_timeout_s)
     document = copies.document
     rows_of = plain_rows if out.format is OutputFormat.PLAIN else copy_rows
     rows = [

@@ -18,6 +18,7 @@ from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import select_nodes
+from kvctl.engine.roles import NodeControl
 from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
 from kvctl.paths import cluster_directory
 from kvctl.terminal.output import OutputFormat, Table
@@ -42,7 +43,7 @@ DryRun = Annotated[
 ]
 
 
-@command("start", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
+@command("start", needs=NodeControl, ignore_broken_pipe=True)
 def start(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
@@ -59,7 +60,7 @@ def start(
     _show(run, "start", affected)
 
 
-@command("stop", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
+@command("stop", needs=NodeControl, ignore_broken_pipe=True)
 def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Stop nodes gracefully.
 
@@ -85,7 +86,7 @@ def _has_foreground_command(run: Invocation) -> bool:
     return name is not None and is_attached(cluster_directory(name))
 
 
-@command("restart", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
+@command("restart", needs=NodeControl, ignore_broken_pipe=True)
 def restart(
     run: Invocation,
     nodes: Nodes = (),
@@ -120,7 +121,7 @@ def _validate_restart(rolling: bool, no_wait: bool) -> None:
         raise InvalidRequestError("--rolling and --no-wait cannot be used together")
 
 
-@command("kill", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
+@command("kill", needs=NodeControl, ignore_broken_pipe=True)
 def kill(
     run: Invocation,
     nodes: Nodes = (),
@@ -146,7 +147,7 @@ def kill(
         _show(run, "kill", engine.kill(*nodes, for_s=for_), for_)
 
 
-@command("pause", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
+@command("pause", needs=NodeControl, ignore_broken_pipe=True)
 def pause(
     run: Invocation,
     nodes: Nodes = (),
@@ -170,7 +171,7 @@ def pause(
         _show(run, "pause", engine.pause(*nodes, for_s=for_), for_)
 
 
-@command("resume", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
+@command("resume", needs=NodeControl, ignore_broken_pipe=True)
 def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None:
     """Resume paused nodes (SIGCONT).
 
@@ -182,7 +183,7 @@ def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None
     _show(run, "resume", _engine_for_selection(run, nodes).resume(*nodes))
 
 
-@command("wipe", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
+@command("wipe", needs=NodeControl, ignore_broken_pipe=True)
 def wipe(
     run: Invocation,
     nodes: Nodes = (),
@@ -236,13 +237,13 @@ def check_selection(nodes: Names, everyone: bool) -> None:
         )
 
 
-def _engine_for_selection(run: Invocation, nodes: Names) -> Engine:
+def _engine_for_selection(run: Invocation, nodes: Names) -> NodeControl:
     """Return the engine, unless `all` was meant as --all."""
     if nodes == ("all",) and "all" not in run.engine.config.names:
         raise InvalidRequestError(
             "unknown node 'all'", hint="use --all to select all nodes", rejected="all"
         )
-    return run.engine
+    return NodeControl.of(run.engine)
 
 
 def _show(run: Invocation, action: str, nodes: tuple[str, ...], for_s: float | None = None) -> None:

@@ -10,12 +10,12 @@ from kvctl.cli.log_reader import Follow, Line, Since, Tail, read_lines
 from kvctl.cli.options import known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Logs
 from kvctl.processes.logs import STAMP_LENGTH, with_timestamps
 from kvctl.terminal.output import escape_line
 
 
-@command("logs", needs=Capability.LOGS)
+@command("logs", needs=Logs)
 def logs(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to show (default: all).", known_nodes] = (),
@@ -34,7 +34,7 @@ def logs(
       kvctl logs --tail 20
       kvctl logs --since 5m
     """
-    files = run.engine.logs(*nodes)
+    files = Logs.of(run.engine).logs(*nodes)
     width = max(len(name) for name in files.by_name)
     begin = ""
     if since is not None:

@@ -14,7 +14,7 @@ from kvctl.cli.render.exchanges import exchange_table, warn_if_interrupted
 from kvctl.cli.render.explain import explain_exchanges
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.repair_sessions import check_pair
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Repair
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import escape_line
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -23,7 +23,7 @@ EXPLAINED_KEYS_MAX = 5
 """The maximum number of differing keys to explain. Only the first gets its full tree path."""
 
 
-@command("merkle", needs=Capability.REPAIR)
+@command("merkle", needs=Repair)
 def merkle(
     run: Invocation,
     one: Annotated[str, "NODE", "Node that runs the comparison.", known_nodes],
@@ -47,7 +47,7 @@ def merkle(
       kvctl hints hold && kvctl isolate n2 && kvctl put user:1 new --via n1
       kvctl heal && kvctl merkle n1 n2; kvctl hints release
     """
-    row = run.engine.compare(one, other, partition, timeout_s=run.wait_timeout_s)
+    row = Repair.of(run.engine).compare(one, other, partition, timeout_s=run.wait_timeout_s)
     run.out.ignore_broken_pipe = check  # The exit code is the result.
     rows = [] if row is None else [row]
     run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), exchange_table(run, rows))

@@ -26,6 +26,7 @@ from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.engine.plan_text import describe_moves
 from kvctl.engine.protocols import Membership
 from kvctl.engine.repair_progress import INDICATOR_DELAY_S, change_progress, show_slowest
+from kvctl.engine.roles import MembershipControl
 from kvctl.errors import AlreadyRunningError, ExitCode, NameTakenError
 from kvctl.schemas.cluster import ChangesDocument, PlanDocument
 from kvctl.terminal.output import Document, OutputFormat, Table
@@ -82,7 +83,7 @@ class ApplyOptions(Struct, frozen=True):
     ] = False
 
 
-@command("changes", needs=Capability.MEMBERSHIP)
+@command("changes", needs=MembershipControl)
 def changes(
     run: Invocation,
     *,
@@ -98,7 +99,7 @@ def changes(
       kvctl node changes            show progress and what is blocking it
       kvctl node changes --watch    follow the change until it completes
     """
-    members = run.engine.members()
+    members = MembershipControl.of(run.engine).members()
     run.out.ignore_broken_pipe = not watch  # The exit code is the result.
     while True:
         document = members.changes()
@@ -134,7 +135,7 @@ def _changes_table(document: ChangesDocument) -> Table:
     return Table(("NODE", ">KEYS LEFT", "WAITING BECAUSE"), rows, title)
 
 
-@command("add", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
+@command("add", needs=MembershipControl, ignore_broken_pipe=True)
 def add(
     run: Invocation,
     names: Annotated[
@@ -163,7 +164,7 @@ def add(
       kvctl node add --dc b                  add one node in data center b
       kvctl node add --plan                  preview ownership and data movement
     """
-    members = run.engine.members()
+    members = MembershipControl.of(run.engine).members()
     if not steps.plan and set(names) & set(members.config.names):
         members.resume()  # A killed command may have left a running node that is not a member.
     return _run_change(
@@ -191,7 +192,7 @@ def _precheck_new_nodes(names: Names, capacity: float, zone: str) -> None:
         NodeSpec(name, capacity, zone).validate()
 
 
-@command("rm", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
+@command("rm", needs=MembershipControl, ignore_broken_pipe=True)
 def rm(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to remove.", known_nodes],
@@ -218,7 +219,7 @@ def rm(
     )
 
 
-@command("replace", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
+@command("replace", needs=MembershipControl, ignore_broken_pipe=True)
 def replace(
     run: Invocation, node: Node, *, lost: Lost = False, force: Force = False, steps: ApplyOptions
 ) -> ExitCode:
@@ -260,7 +261,7 @@ def _precheck_capacity(node: str, capacity: float) -> None:
     NodeSpec(node, capacity).validate()
 
 
-@command("cancel", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
+@command("cancel", needs=MembershipControl, ignore_broken_pipe=True)
 def cancel(run: Invocation) -> None:
     """Roll back the membership change in progress.
 
@@ -272,13 +273,13 @@ def cancel(run: Invocation) -> None:
     Examples:
       kvctl node cancel
     """
-    run.engine.members().cancel(timeout_s=run.wait_timeout_s)
+    MembershipControl.of(run.engine).members().cancel(timeout_s=run.wait_timeout_s)
     run.out.note("rolled back the membership change")
 
 
 def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOptions) -> ExitCode:
     """Plan, start and wait for a membership change, stopping earlier if `options` says so."""
-    members = run.engine.members()
+    members = MembershipControl.of(run.engine).members()
     change = build_change(members.config)
     cost = members.cost(change) if change.gives_up else None
     if cost is not None:

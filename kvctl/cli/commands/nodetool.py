@@ -7,10 +7,10 @@ from typing import Annotated
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
 from kvctl.cli.registration import command
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Nodetool
 
 
-@command("nodetool", needs=Capability.NODETOOL)
+@command("nodetool", needs=Nodetool)
 def nodetool(
     run: Invocation,
     node: Annotated[str, "NODE", "Node to connect to.", known_nodes],
@@ -25,6 +25,6 @@ def nodetool(
       kvctl nodetool n1 -- status
       kvctl nodetool n2 -- flush kvctl
     """
-    arguments = list(run.engine.nodetool_command(node, words))
+    arguments = list(Nodetool.of(run.engine).nodetool_command(node, words))
     sys.stdout.flush()
     os.execv(arguments[0], arguments)

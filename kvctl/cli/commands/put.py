@@ -24,6 +24,7 @@ from kvctl.cli.parameters import Ttl
 from kvctl.cli.registration import command, validates
 from kvctl.cli.render.siblings import let_key_decide, run_write, show_put
 from kvctl.cli.stdin_arguments import read_value
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl_node.advice import Advice
 from kvctl_node.errors import InvalidRequestError
@@ -38,7 +39,7 @@ _HINT_NO_VALUE = Advice(
 _HINT_NO_VALUE_IN_BATCH = "use `put KEY VALUE`, and quote a value that starts with #"
 
 
-@command("put", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
+@command("put", needs=Engine, ignore_broken_pipe=True)
 def put(
     run: Invocation,
     key: Key,

@@ -11,7 +11,6 @@ from kvctl.cli.registration import command, prechecks
 from kvctl.cli.render.exchanges import EXCHANGE_COLUMNS, exchange_table, warn_if_interrupted
 from kvctl.cli.render.explain import explain_exchanges
 from kvctl.cluster.repair_sessions import check_repair_scope
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.repair_progress import (
     INDICATOR_DELAY_S,
     RepairProgress,
@@ -19,6 +18,7 @@ from kvctl.engine.repair_progress import (
     show_slowest,
 )
 from kvctl.engine.reports import Rows
+from kvctl.engine.roles import Repair
 from kvctl.errors import ExitCode
 from kvctl.schemas.replication import RangeComparison, RepairDocument
 from kvctl.terminal.output import OutputFormat, format_row
@@ -29,7 +29,7 @@ from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
 
-@command("repair", needs=Capability.REPAIR, ignore_broken_pipe=True)
+@command("repair", needs=Repair, ignore_broken_pipe=True)
 def repair(
     run: Invocation,
     nodes: Annotated[
@@ -53,6 +53,7 @@ def repair(
       kvctl repair --watch      show the progress of each pair
     """
     _reject_hold_or_release(run, nodes)
+    engine = Repair.of(run.engine)
     shown: list[ComparisonRow] = []
 
     def show_progress(progress: Rows) -> None:
@@ -80,7 +81,7 @@ def repair(
             show_slowest(_overall_progress(progress), show)
 
         report = show_progress if watch else show_overall
-        rows = run.engine.repair(*nodes, dc=dc, timeout_s=run.options.timeout, on_progress=report)
+        rows = engine.repair(*nodes, dc=dc, timeout_s=run.options.timeout, on_progress=report)
     if not watch:
         run.out.action_result(RepairDocument(pairs=rows), exchange_table(run, rows), rows)
     if explain:

@@ -5,13 +5,13 @@ from typing import Annotated
 from kvctl.cli.confirm import require_named_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.restore_health import recover
+from kvctl.engine.roles import ClusterControl
 from kvctl.engine.up_options import UpOptions
 from kvctl.schemas.faults import ResetDocument
 
 
-@command("reset", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
+@command("reset", needs=ClusterControl, ignore_broken_pipe=True)
 def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = False) -> None:
     """Heal all faults and start all nodes; --purge erases the data.
 
@@ -28,7 +28,7 @@ def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = F
     """
     if purge:
         require_named_cluster(run, "reset")
-    engine = run.engine
+    engine = ClusterControl.of(run.engine)
     nodes = engine.config.names  # Fail here if the cluster does not exist.
     if purge:
         engine.reset(UpOptions(), None)

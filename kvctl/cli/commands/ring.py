@@ -10,13 +10,14 @@ from kvctl.cli.render.explain import explain_ring
 from kvctl.cli.render.ring_comparison import show_comparison
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import natural_order
 from kvctl.text.plural import pluralize
 
 
-@command("ring", needs=Capability.RING)
+@command("ring", needs=Engine)
 def ring(
     run: Invocation,
     *,

@@ -9,7 +9,7 @@ from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import format_content
 from kvctl.client.results import GetResult, plain_value
 from kvctl.client.scans import pages_of
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Engine
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.schemas.data import CountDocument
 from kvctl.terminal.output import Output, escape_line
@@ -21,7 +21,7 @@ _CONFLICT_WARNINGS_MAX = 10
 """The maximum number of conflicting keys to warn about individually. The rest are only counted."""
 
 
-@command("scan", needs=Capability.KEY_VALUE)
+@command("scan", needs=Engine)
 def scan(
     run: Invocation,
     prefix: Prefix = b"",

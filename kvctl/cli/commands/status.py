@@ -13,6 +13,7 @@ from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.cluster.monitoring.cluster_check import ClusterCheck, assess_cluster
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.problems import ProblemKind, Severity, with_subject
 from kvctl.engine.reports import UP, ClusterStatus, NodeStatus, describe_unavailable
@@ -34,7 +35,7 @@ WATCH_INTERVAL_S = 1.0
 _OPTIONAL_COLUMNS = ("ZONE", "CAP", "ENDPOINT", "PID", "SHARE", "CONFL", "HINTS", "DC")
 
 
-@command("status", needs=Capability.STATUS)
+@command("status", needs=Engine)
 def status(
     run: Invocation,
     *,

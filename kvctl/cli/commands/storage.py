@@ -7,6 +7,7 @@ from kvctl.cli.options import known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import StorageControl
 from kvctl.errors import ExitCode
 from kvctl.schemas.storage import StorageDocument
 from kvctl.terminal.output import Columns, Table
@@ -34,7 +35,7 @@ _SALVAGE_COLUMNS: Columns = {
 }
 
 
-@command("flush", needs=Capability.STORAGE, ignore_broken_pipe=True)
+@command("flush", needs=StorageControl, ignore_broken_pipe=True)
 def flush(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to flush (default: all).", known_nodes] = (),
@@ -49,10 +50,11 @@ def flush(
       kvctl flush
       kvctl flush n1
     """
-    return _show(run, run.engine.flush(*nodes, timeout_s=run.wait_timeout_s), _FLUSH_COLUMNS)
+    document = StorageControl.of(run.engine).flush(*nodes, timeout_s=run.wait_timeout_s)
+    return _show(run, document, _FLUSH_COLUMNS)
 
 
-@command("compact", needs=Capability.STORAGE, ignore_broken_pipe=True)
+@command("compact", needs=StorageControl, ignore_broken_pipe=True)
 def compact(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to compact (default: all).", known_nodes] = (),
@@ -67,7 +69,8 @@ def compact(
       kvctl compact
       kvctl compact n1
     """
-    return _show(run, run.engine.compact(*nodes, timeout_s=run.wait_timeout_s), _COMPACT_COLUMNS)
+    document = StorageControl.of(run.engine).compact(*nodes, timeout_s=run.wait_timeout_s)
+    return _show(run, document, _COMPACT_COLUMNS)
 
 
 @command("salvage", needs=Capability.SALVAGE, ignore_broken_pipe=True)

@@ -30,10 +30,10 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Seconds
 from kvctl.cli.registration import command
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.event_parsing import read_event
 from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.operator_events import OPERATOR
+from kvctl.engine.roles import Copies, Events, Logs
 from kvctl.processes.client_load import may_have_lost_rows, parse_rows
 from kvctl.processes.log_tail import read_lines
 from kvctl.processes.logs import peek_kind
@@ -55,12 +55,12 @@ from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 _CLIENTS = "the clients"
 
 
-@command("timeline", needs=Capability.EVENTS)
+@command("timeline", needs=Events)
 def timeline(
     run: Invocation,
     *,
     since: Annotated[
-        Seconds | None, "Length of the recent period to show, such as 5m.", Capability.LOGS
+        Seconds | None, "Length of the recent period to show, such as 5m.", Logs
     ] = None,
     rows: Annotated[bool, "List what happened row by row, instead of summarizing it."] = False,
     all_: Annotated[
@@ -127,11 +127,11 @@ def _with_lost_writes(
     spans = [summary.incident.span for summary in summaries]
     if not any(began <= at_ms <= ended for began, ended in spans for at_ms in losses.times_ms):
         return summaries
-    logged = LoggedWrites(run.engine.events())
+    logged = LoggedWrites(Events.of(run.engine).events())
     endangered = [item for writes in logged.of_each_key() for item in losses.endangered(writes)]
 
     def inspect(key: str) -> KeyCopies:
-        return run.engine.inspect(key.encode(), timeout_s=run.request_timeout_s)
+        return Copies.of(run.engine).inspect(key.encode(), timeout_s=run.request_timeout_s)
 
     def search(span: Span) -> LostWrites:
         own = (item for item in endangered if span.began_ms <= item.lost_ms <= span.ended_ms)
@@ -170,7 +170,7 @@ def _read_events(run: Invocation, retained_ms: dict[str, int]) -> Iterator[NodeE
 
     If a log has lost its oldest events, add the time of its first one to `retained_ms`.
     """
-    with closing(run.engine.events_and_actions()) as files:
+    with closing(Events.of(run.engine).events_and_actions()) as files:
         for name, file in files.by_name.items():
             is_first = True
             for line in file.new_lines():

@@ -35,6 +35,7 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.config_diff import setting_names
 from kvctl.engine.reports import UpReport
+from kvctl.engine.roles import ClusterControl
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import (
     ClusterNotFoundError,
@@ -186,7 +187,7 @@ def _to_up_options(run: Invocation, options: ClusterOptions) -> UpOptions:
     )
 
 
-@command("up", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
+@command("up", needs=ClusterControl, ignore_broken_pipe=True)
 def up(
     run: Invocation,
     *,
@@ -226,7 +227,7 @@ def up(
     check_mutually_exclusive(fg=fg, no_wait=no_wait)
     options = replace(_to_up_options(run, requested), foreground=fg)
     is_inferred = run.pin_cluster() not in (None, DEFAULT_CLUSTER) and requested.config is None
-    engine = run.engine if engine_name is None else run.open_engine(engine_name)
+    engine = ClusterControl.of(run.engine if engine_name is None else run.open_engine(engine_name))
     if is_inferred:
         _announce_inferred(run, engine.name)
     if redis:
@@ -275,7 +276,7 @@ def _announce_inferred(run: Invocation, name: str) -> None:
     )
 
 
-def _end_foreground(engine: Engine) -> None:
+def _end_foreground(engine: ClusterControl) -> None:
     with _stop_if_locked_out(engine):
         engine.down(purge=False, grace_s=GRACE_S)
 

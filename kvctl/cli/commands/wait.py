@@ -7,7 +7,6 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
 from kvctl.cli.registration import command, prechecks
 from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability
 from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import ClusterNotFoundError, WrongEngineError
 from kvctl.processes.polling import poll
@@ -19,7 +18,7 @@ _CREATION_POLL_S = 0.05
 _CONDITIONS = ("ready", "converged", "hints=0", "noticed")
 
 
-@command("wait", needs=Capability.WAIT, ignore_broken_pipe=True)
+@command("wait", needs=Engine, ignore_broken_pipe=True)
 def wait(
     run: Invocation,
     condition: Annotated[

@@ -12,6 +12,7 @@ from kvctl.cli.render.explain import STRIP_WIDTH_MAX, explain_placement
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.protocols import Ring
@@ -22,7 +23,7 @@ from kvctl.text.node_names import sort_names
 from kvctl_node.advice import Advice
 
 
-@command("where", needs=Capability.RING)
+@command("where", needs=Engine)
 def where(
     run: Invocation,
     keys: Annotated[list[bytes], "KEY", "Keys to locate; they do not have to exist."],
@@ -82,10 +83,9 @@ def where(
         title = f"keyspace {placements[0].keyspace}" if placements[0].keyspace else ""
         run.out.result(placements[0], Table.from_items(placements, columns, title))
     warn_of_unavailable_keyspaces(run)
-    sees_liveness = snapshot.is_live and Capability.GOSSIP in run.engine.capabilities
     if has_fallbacks and unreachable:
         _note_unused_fallbacks(run, placements)
-    if has_fallbacks and sees_liveness and is_table and not run.out.quiet:
+    if has_fallbacks and snapshot.is_live and is_table and not run.out.quiet:
         _note_unreachable(run, placements, responding=run.engine.gossip())
     if explain:
         _explain_placements(run, snapshot, keys)

@@ -33,6 +33,7 @@ from kvctl.cluster.config.quorum_overlap import reads_fall_back
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.engine.operator_events import OPERATOR
+from kvctl.engine.roles import Copies
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
@@ -120,7 +121,7 @@ def why(
 def _read_state(
     run: Invocation, key: bytes, events: Sequence[NodeEvent], losses: DataLosses
 ) -> _State:
-    copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
+    copies = Copies.of(run.engine).inspect(key, timeout_s=run.request_timeout_s)
     cluster_id, logged = run.engine.config.cluster_id, split_lifetimes(events)[-1]
     visible = encode_object(without_expired(copies.merged, copies.now_ms))
     merged = GetResult(key, visible, cluster_id=cluster_id)

@@ -250,7 +250,7 @@ class Network:
                 self._caller.warn(error.message)
 
     def finish_healing(self, *, timeout_s: float) -> None:
-        """Implement `Engine.finish_healing`."""
+        """Implement `NetworkFaults.finish_healing`."""
         with AdminClient(self._directory, self._directory.load()) as nodes:
             nodes.broadcast(FAULTS)  # A node that was paused now rereads its fault file.
             nodes.query_all(MACHINE_FAULT, MachineFault())

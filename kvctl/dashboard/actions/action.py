@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.widgets.status_bar import PageHint
-from kvctl.engine.capabilities import Capability
 from kvctl.health.assessment import Assessment
 from kvctl.health.availability import describe_consequences, describe_exclusions
 from kvctl.schemas.faults import ClusterOutlook
@@ -102,14 +101,6 @@ class Action(NamedTuple):
     """Called once, when the action and its follow-up or task have ended or been canceled."""
     capacity_prompt: str = ""
     """The start of a command that plans the same change with another capacity, or ""."""
-
-
-def nodes_report_progress(engine: "Engine") -> bool:
-    """Return True if the nodes finish long operations by themselves, and the pages show that.
-
-    An action then only starts the operation. Otherwise it returns a `Task` that waits for the end.
-    """
-    return Capability.EVENTS in engine.capabilities
 
 
 def abbreviate(text: str) -> str:

@@ -22,7 +22,7 @@ from kvctl.cli.commands.lifecycle import check_selection
 from kvctl.client.operations import DELETE, GET, INCREMENT, PUT, SET_ADD, SET_REMOVE, Operation
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.dashboard.actions import faults
-from kvctl.dashboard.actions.action import Action, ActionResult, nodes_report_progress
+from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.doctor import doctor
 from kvctl.dashboard.actions.key_commands import (
     increment_key,
@@ -44,8 +44,18 @@ from kvctl.dashboard.actions.syntax import (
 )
 from kvctl.dashboard.model.hint_queues import hint_queues
 from kvctl.engine.action_text import PAST_TENSE
+from kvctl.engine.base import Need
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import check_names, expand_selectors
+from kvctl.engine.roles import (
+    BackgroundWork,
+    Copies,
+    Events,
+    HintControl,
+    Logs,
+    NodeControl,
+    Settings,
+)
 from kvctl.engine.startup import wait_for_response
 from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl.text.command_hints import command_arguments
@@ -102,11 +112,11 @@ class ViewCommand(NamedTuple):
     build: Callable[[ClusterView, Sequence[str]], ResolvedCommand]
     """Called with the command's arguments. Raises `InvalidRequestError` unless it uses them all."""
     completions: Completions = lambda view: ()
-    needs: Capability | None = None
-    """The capability without which the display lacks what `summary` promises."""
+    needs: Need | None = None
+    """The role or capability without which the display lacks what `summary` promises."""
 
     def help_rows(self, engine: "Engine | None") -> list[tuple[str, str]]:
-        is_supported = engine is None or self.needs is None or self.needs in engine.capabilities
+        is_supported = engine is None or self.needs is None or engine.supports(self.needs)
         return [(self.usage, self.summary)] if is_supported else []
 
     def resolve(self, view: ClusterView, words: Sequence[str]) -> ResolvedCommand:
@@ -178,12 +188,12 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
             from kvctl.processes.discovery import GRACE_S  # noqa: PLC0415 - not in a browser
 
             options["grace_s"] = GRACE_S
-        changed = getattr(engine, name)(*nodes, **options)
+        changed = getattr(NodeControl.of(engine), name)(*nodes, **options)
         if not changed:
             return ActionResult(f"no nodes to {name}")
         if name not in START_COMMANDS:
             is_done = True
-        elif nodes_report_progress(engine):
+        elif isinstance(engine, BackgroundWork):
             is_done = wait_for_response(engine, changed, timeout_s=STARTUP_TIMEOUT_S)
         else:
             is_done = False  # A Cassandra node takes too long to start for the action to wait.
@@ -257,7 +267,8 @@ def _quorum_action(
                 raise ChangedMeanwhileError(
                     f"{name} has since been set to {before[name]}; nothing was undone"
                 )
-        engine.set_quorum(**changes)
+        wanted = {f"quorum.{name}": value for name, value in changes.items()}
+        Settings.of(engine).change_settings(wanted)
         changed = {name: value for name, value in changes.items() if value != before[name]}
         previous = {name: before[name] for name in changed}
         return ActionResult(message, _quorum_action(view, previous, changed) if changed else None)
@@ -299,7 +310,7 @@ def _hints_action(verb: str, *, can_undo: bool) -> Action:
     """
 
     def perform(engine: "Engine") -> ActionResult:
-        engine.hold_hints(verb == "hold")
+        HintControl.of(engine).hold_hints(verb == "hold")
         past_tense, inverse = ("paused", "release") if verb == "hold" else ("resumed", "hold")
         undo = _hints_action(inverse, can_undo=False) if can_undo else None
         return ActionResult(f"{past_tense} hint delivery", undo)
@@ -317,7 +328,7 @@ def _handoff(view: ClusterView, line: CommandLine) -> Action:
     )
 
     def perform(engine: "Engine") -> ActionResult:
-        count = engine.deliver_hints(*holders, timeout_s=0).total
+        count = HintControl.of(engine).deliver_hints(*holders, timeout_s=0).total
         note = f"; blocked: {'; '.join(obstacles)}" if obstacles else ""
         return ActionResult(f"started handoff ({pluralize(count, 'hint')} pending){note}")
 
@@ -365,7 +376,7 @@ def _runs_operation(
     )
 
 
-def _page_command(name: str, page: str, needs: Capability | None = None) -> ViewCommand:
+def _page_command(name: str, page: str, needs: Need | None = None) -> ViewCommand:
     """Return a command that opens `page` in place of a `kvctl` command that only prints."""
 
     def build(view: ClusterView, words: Sequence[str]) -> str:
@@ -395,7 +406,7 @@ def _where(_: ClusterView, line: CommandLine) -> str:
     return f"app.walk_key({fsdecode(_one(line.values['keys'], line, 'key'))!r})"
 
 
-def _key_command(name: str, summary: str, shell_option: str, needs: Capability) -> ViewCommand:
+def _key_command(name: str, summary: str, shell_option: str, needs: Need) -> ViewCommand:
     """Return a command that opens a key's page in place of the `kvctl` command `name`."""
 
     def build(_: ClusterView, words: Sequence[str]) -> str:
@@ -499,26 +510,24 @@ COMMANDS: dict[str, DashboardCommand] = {
     ),
     "doctor": _runs("doctor", "", lambda *_: doctor()),
     "where": _runs("where", "keys", _where, operands="KEY"),
-    "inspect": _key_command(
-        "inspect", "watch each node's copy of a key", "--node", Capability.COPIES
-    ),
+    "inspect": _key_command("inspect", "watch each node's copy of a key", "--node", Copies),
     "why": _key_command("why", "watch the history of a key", "--diagram", Capability.KEY_HISTORY),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),
     "gossip": _page_command("gossip", "overview"),
     "watch": _page_command("watch", "overview"),
-    "events": _page_command("events", "timeline", Capability.EVENTS),
-    "timeline": _page_command("timeline", "timeline", Capability.EVENTS),
+    "events": _page_command("events", "timeline", Events),
+    "timeline": _page_command("timeline", "timeline", Events),
     "faults": ViewCommand(
         "faults [--reveal]",
         "open the timeline page, or reveal the hidden faults",
         _faults,
         lambda view: ("--reveal",),
-        Capability.EVENTS,
+        Events,
     ),
     "metrics": _page_command("metrics", "load"),
     "logs": ViewCommand(
-        "logs [NODE]", "show logs for one node or all nodes", _logs, _node_names, Capability.LOGS
+        "logs [NODE]", "show logs for one node or all nodes", _logs, _node_names, Logs
     ),
     "help": _bare_command("help", "list key bindings and commands"),
     "quit": _bare_command("quit", "quit and leave the cluster running"),

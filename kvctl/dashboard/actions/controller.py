@@ -41,6 +41,7 @@ from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import ClusterControl, MembershipControl, NodeControl, Settings
 from kvctl_node.advice import Advice
 from kvctl_node.errors import StoreError
 from kvctl_node.shell_quoting import shell_join
@@ -53,7 +54,7 @@ CONFIRM_RETRY_S = 0.1
 """How long to postpone a confirmation dialog while the user is typing."""
 FIRST_USE_TIP = "press K to kill a node, X to partition, C to create a conflict, ? for help"
 _TIP_WITHOUT_SIBLINGS = "press K to kill a node, X to partition, ? for help"
-_NEED_THE_LOCK = (Capability.CLUSTER_CONTROL, Capability.NODE_CONTROL, Capability.MEMBERSHIP)
+_NEED_THE_LOCK = (ClusterControl, NodeControl, MembershipControl)
 _DELETE_PREVIEW = ("The key will be deleted. This cannot be undone.",)
 
 
@@ -140,7 +141,7 @@ class EngineActionRunner:
         self._tasks = TaskRunner(app, status, open_engine)
         self.is_read_only = read_only
         # The tip is about killing nodes.
-        self._usage_marker = usage_marker if self._supports(Capability.NODE_CONTROL) else None
+        self._usage_marker = usage_marker if self._engine.supports(NodeControl) else None
         self._undo_stack = UndoStack(status, self.submit)
         self._in_flight: dict[Future[ActionResult], Action] = {}
         """The confirmed actions whose result has not been reported, oldest first."""
@@ -167,14 +168,11 @@ class EngineActionRunner:
                 yield ExitNotice(outcome.result().message, is_success=True)
         yield from self._tasks.finish(unstarted, announce)
 
-    def _supports(self, capability: Capability) -> bool:
-        return capability in self._engine.capabilities
-
     def refuse(self, words: Sequence[str]) -> bool:
         """Return True and show the reason if a command is unsupported or cannot run yet."""
         try:
             command = check_capabilities(self._engine, words)
-            if command.needs is Capability.SETTINGS:  # The dashboard changes only the quorums.
+            if command.needs is Settings:  # The dashboard changes only the quorums.
                 self._engine.require(Capability.QUORUM_SETTINGS)
             if command.needs in _NEED_THE_LOCK:
                 self._tasks.check_unlocked(command.path)
@@ -190,7 +188,8 @@ class EngineActionRunner:
             and not self.is_read_only
             and not self._usage_marker.exists()
         ):
-            tip = FIRST_USE_TIP if self._supports(Capability.SIBLINGS) else _TIP_WITHOUT_SIBLINGS
+            has_siblings = self._engine.supports(Capability.SIBLINGS)
+            tip = FIRST_USE_TIP if has_siblings else _TIP_WITHOUT_SIBLINGS
             self._status.show("tip:", OK, tip, sticky=True)
 
     def undo(self) -> None:
@@ -221,7 +220,7 @@ class EngineActionRunner:
             notify_read_only(self._status, self._monitor, action)
             action.on_done(False)
             return
-        if action.words[:1] == ("del",) and not self._supports(Capability.SIBLINGS):
+        if action.words[:1] == ("del",) and not self._engine.supports(Capability.SIBLINGS):
             action = action._replace(preview=_DELETE_PREVIEW)  # Concurrent writes are lost too.
         view = self._monitor.view
         after = predict_quorum_loss(view, action)

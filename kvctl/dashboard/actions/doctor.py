@@ -9,7 +9,7 @@ from rich.text import Text
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import NodeControl
 from kvctl.paths import cluster_directory
 from kvctl.text.plural import pluralize
 
@@ -26,7 +26,7 @@ def doctor() -> Action:
     def perform(engine: "Engine") -> ActionResult:
         from kvctl.cluster.doctor import diagnose_cluster  # noqa: PLC0415 - not in a browser
 
-        engine.require(Capability.NODE_CONTROL, ("doctor",))
+        engine.require(NodeControl, ("doctor",))
         findings = diagnose_cluster(cluster_directory(engine.name), LOCK_WAIT_S, fix=False)
         problems = sum(not finding.informational for finding in findings)
         message = f"found {pluralize(problems, 'problem')}" if problems else "no problems found"

@@ -8,6 +8,7 @@ from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
 from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.link_selectors import LinkSelector
+from kvctl.engine.roles import HiddenFaults, NetworkFaults
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
@@ -37,7 +38,7 @@ def _fault_action(
         summary = f"{format_names(hosts)}: {format_effect(fault)}"
 
     def perform(engine: "Engine") -> ActionResult:
-        fault_id = engine.inject_fault(selector, options)
+        fault_id = NetworkFaults.of(engine).inject_fault(selector, options)
         return ActionResult(
             f"{summary} (fault {fault_id})",
             heal(fault_id),
@@ -84,8 +85,8 @@ def disk(view: ClusterView, line: CommandLine) -> Action:
 
 def reveal() -> Action:
     def perform(engine: "Engine") -> ActionResult:
-        hidden = sum(fault.hidden is True for fault in engine.faults())
-        engine.reveal_faults()
+        hidden = sum(fault.hidden is True for fault in NetworkFaults.of(engine).faults())
+        HiddenFaults.of(engine).reveal_faults()
         if not hidden:
             return ActionResult("no faults are hidden")
         return ActionResult(
@@ -98,7 +99,7 @@ def reveal() -> Action:
 
 def heal(fault_id: str) -> Action:
     def perform(engine: "Engine") -> ActionResult:
-        healed = engine.heal(fault_id)
+        healed = NetworkFaults.of(engine).heal(fault_id)
         if not healed:
             return ActionResult("no active faults to heal")
         members = engine.config.names

@@ -12,16 +12,11 @@ from msgspec.structs import replace
 
 from kvctl.cli.context import WAIT_TIMEOUT_S
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
-from kvctl.dashboard.actions.action import (
-    Action,
-    ActionResult,
-    OnProgress,
-    Task,
-    nodes_report_progress,
-)
+from kvctl.dashboard.actions.action import Action, ActionResult, OnProgress, Task
 from kvctl.engine import change_request as wanted
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.plan_text import describe_moves
+from kvctl.engine.roles import BackgroundWork, MembershipControl, NodeControl
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
 from kvctl_node.advice import Advice
@@ -126,18 +121,18 @@ def _plan(rebalance: _Rebalance) -> Action:
         return command_arguments(rebalance.command, rebalance.nodes, [*rebalance.options, *step])
 
     def commit(version: str, engine: "Engine") -> ActionResult:
-        members = engine.members()
+        members = MembershipControl.of(engine).members()
         request = rebalance.request(members.config)
         begun = members.begin(request, version=version, timeout_s=WAIT_TIMEOUT_S)
         members.detach(request)
         return ActionResult(
             f"started {rebalance.summary}",
             irreversible_reason=rebalance.alternative,
-            task=None if nodes_report_progress(engine) else _follow(request, begun),
+            task=None if isinstance(engine, BackgroundWork) else _follow(request, begun),
         )
 
     def perform(engine: "Engine") -> ActionResult:
-        members = engine.members()
+        members = MembershipControl.of(engine).members()
         request = rebalance.request(members.config)
         plan = members.plan(request)
         if request.capacities and not plan.alters:
@@ -160,7 +155,8 @@ def _follow(change: "MembershipChange", begun: PlanAnswer) -> Task:
     nodes = ", ".join(change.leaving or [spec.name for spec in change.joining])
 
     def run(engine: "Engine", on_progress: OnProgress) -> str:
-        for document in engine.members().follow(change, begun, timeout_s=_FOLLOW_TIMEOUT_S):
+        members = MembershipControl.of(engine).members()
+        for document in members.follow(change, begun, timeout_s=_FOLLOW_TIMEOUT_S):
             on_progress("; ".join(entry.why for entry in document.blocked_by))
         return f"{'decommissioned' if change.leaving else 'added'} {nodes}"
 
@@ -180,7 +176,7 @@ def wipe(node: str) -> Action:
     wiped = ActionResult(f"wiped {node}", irreversible_reason="wiped data is permanently deleted")
 
     def run(engine: "Engine", _: OnProgress) -> str:
-        engine.wipe(node)
+        NodeControl.of(engine).wipe(node)
         return wiped.message
 
     task = Task(
@@ -192,9 +188,9 @@ def wipe(node: str) -> Action:
     )
 
     def perform(engine: "Engine", *, force: bool) -> ActionResult:
-        if not nodes_report_progress(engine):
+        if not isinstance(engine, BackgroundWork):
             return wiped._replace(message=f"wiping {node}", task=task)
-        engine.wipe(node, wait=False, force=force)
+        NodeControl.of(engine).wipe(node, wait=False, force=force)
         return wiped
 
     def action(then: "Callable[[Engine], ActionResult]", preview: str, *options: str) -> Action:
@@ -202,7 +198,7 @@ def wipe(node: str) -> Action:
         return Action(words, then, frozenset({node}), preview=(preview,), confirmation_text=node)
 
     def check(engine: "Engine") -> ActionResult:
-        if not engine.has_last_copies(node):
+        if not NodeControl.of(engine).has_last_copies(node):
             return perform(engine, force=False)
         warning = f"Wiping {node} may erase the last copy of some data, which cannot be rebuilt."
         follow_up = action(partial(perform, force=True), warning, "--force")

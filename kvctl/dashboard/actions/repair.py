@@ -3,13 +3,8 @@
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from kvctl.dashboard.actions.action import (
-    Action,
-    ActionResult,
-    OnProgress,
-    Task,
-    nodes_report_progress,
-)
+from kvctl.dashboard.actions.action import Action, ActionResult, OnProgress, Task
+from kvctl.engine.roles import BackgroundWork, Repair
 from kvctl.errors import KvctlError
 from kvctl.text.command_hints import command_arguments
 
@@ -28,7 +23,7 @@ def compare(one: str, other: str) -> Action:
     started = ActionResult(f"started comparing the Merkle trees of {pair}")
 
     def run(engine: "Engine", _: OnProgress) -> str:
-        row = engine.compare(one, other, None, timeout_s=COMPARISON_TIMEOUT_S)
+        row = Repair.of(engine).compare(one, other, None, timeout_s=COMPARISON_TIMEOUT_S)
         if row is None:
             return f"{pair} have no token ranges in common"
         _check_completed([row], "comparison")
@@ -38,7 +33,7 @@ def compare(one: str, other: str) -> Action:
         return f"{pair} differ in {row.leaves_differing:,} Merkle tree {leaves}"
 
     def perform(engine: "Engine") -> ActionResult:
-        if not nodes_report_progress(engine):
+        if not isinstance(engine, BackgroundWork):
             return started._replace(task=Task(f"comparing {pair}", run, group=_GROUP))
         engine.begin_comparison(one, other)
         return started
@@ -58,7 +53,8 @@ def repair(names: Sequence[str]) -> Action:
         def show(rows: "Rows") -> None:
             on_progress(next((row.level for row in rows.values() if not row.finished), ""))
 
-        _check_completed(engine.repair(*names, dc="", timeout_s=None, on_progress=show), "repair")
+        pairs = Repair.of(engine).repair(*names, dc="", timeout_s=None, on_progress=show)
+        _check_completed(pairs, "repair")
         return f"finished the repair of {nodes}"
 
     task = Task(
@@ -70,7 +66,7 @@ def repair(names: Sequence[str]) -> Action:
     )
 
     def perform(engine: "Engine") -> ActionResult:
-        if not nodes_report_progress(engine):
+        if not isinstance(engine, BackgroundWork):
             return started._replace(task=task)
         engine.begin_repair(*names)
         return started

@@ -12,6 +12,7 @@ from kvctl.cli.app import find_command
 from kvctl.cli.parameters import AFTER_OPTIONS, Parameter, RawValues
 from kvctl.cli.parsing import Command, selected_clusters
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import Settings
 from kvctl.text.command_hints import command_arguments
 from kvctl_node.advice import command_line
 from kvctl_node.errors import InvalidRequestError
@@ -40,7 +41,7 @@ class CommandLine(NamedTuple):
 
     @property
     def duration(self) -> dict[str, float]:
-        """The `--for` option as keyword arguments for an `Engine` method. Empty if it is unset."""
+        """The `--for` option as keyword arguments for `NodeControl`. Empty if it is unset."""
         for_s = self.values.get("for_")
         return {} if for_s is None else {"for_s": for_s}
 
@@ -63,11 +64,11 @@ class Syntax(NamedTuple):
         return command
 
     def is_supported(self, engine: "Engine | None") -> bool:
-        """Return False if `engine` lacks the capability that the dashboard needs for this."""
+        """Return False if `engine` lacks what the dashboard needs for this command."""
         needs = self.definition.needs
-        if needs is Capability.SETTINGS:  # The dashboard changes only the quorums.
+        if needs is Settings:  # The dashboard changes only the quorums.
             needs = Capability.QUORUM_SETTINGS
-        return engine is None or needs is None or needs in engine.capabilities
+        return engine is None or needs is None or engine.supports(needs)
 
     @property
     def usage(self) -> str:

@@ -12,7 +12,7 @@
 * `event_reader`: reads the live feed's events, and detects a reset of the cluster.
 * `divergence_checks`: finds the ranges in which replicas differ, when their Merkle roots do.
 * `divergent_key_checks`: finds the keys whose concurrent versions have not met.
-* `survey`: polls any other engine through `Engine.survey`.
+* `survey`: polls any other engine through `Surveys.survey`.
 * `recorder` and `replay`: write a feed to a file and play it back.
 * `process_lookup`: queries the operating system for a node's process.
 """

@@ -10,6 +10,7 @@ from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.model.surveyed_view import SurveyedView, with_survey
 from kvctl.engine.base import Engine
 from kvctl.engine.node_survey import Survey
+from kvctl.engine.roles import Surveys
 from kvctl_node.errors import StoreError
 
 INTERVAL_S = 2.0
@@ -59,7 +60,7 @@ class SurveyFeed:
             with closing(self._open_engine()) as engine:
                 while not stop.is_set():
                     due_s = time.monotonic() + INTERVAL_S
-                    deliver(engine.survey())
+                    deliver(Surveys.of(engine).survey())
                     stop.wait(max(PAUSE_MIN_S, due_s - time.monotonic()))
         except Exception as error:  # noqa: BLE001 - re-raised by `run`
             deliver(error)

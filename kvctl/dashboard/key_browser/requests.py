@@ -22,6 +22,7 @@ from kvctl.dashboard.key_browser import typed_edits
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.event_parsing import read_event
+from kvctl.engine.roles import Events
 from kvctl.errors import KvctlError
 from kvctl.schemas.cluster import PlaceDocument
 from kvctl.text.durations import parse_ttl
@@ -174,15 +175,12 @@ class KeyStore:
     def _client(self) -> KeyValueClient:
         return self._resources.enter_context(self._engine.connect(timeout_s=REQUEST_TIMEOUT_S))
 
-    def _supports(self, capability: Capability) -> bool:
-        return capability in self._engine.capabilities
-
     def close(self) -> None:
         self._resources.close()
 
     def list_keys(self, prefix: str) -> KeyListing:
         """Scan a prefix, and skip the ranges without a read quorum if the engine allows it."""
-        gaps = ScanGaps() if self._supports(Capability.PARTIAL_SCANS) else None
+        gaps = ScanGaps() if self._engine.supports(Capability.PARTIAL_SCANS) else None
         listing = KeyListing(prefix, self._client.scan(prefix.encode(), gaps=gaps), gaps)
         if key := listing.first_expiring_key():
             with suppress(StoreError):  # The TTLs then count from the last known cluster time.
@@ -219,7 +217,7 @@ class KeyStore:
             ) from error
 
     def _replace(self, seen: GetResult, value: bytes | None, ttl_s: float | None) -> PutResult:
-        context = seen.context if self._supports(Capability.SIBLINGS) else None
+        context = seen.context if self._engine.supports(Capability.SIBLINGS) else None
         if value is None:
             return self._client.delete(seen.key, context=context)
         if ttl_s is not None and ttl_s != math.inf:
@@ -240,14 +238,12 @@ class KeyStore:
             result = self.read(key)
         except StoreError as error:
             result = error
-        place = None
-        if self._supports(Capability.RING):
-            place = self._engine.ring(timeout_s=REQUEST_TIMEOUT_S).locate(key.encode())
-        events = self._events(key) if self._supports(Capability.KEY_HISTORY) else None
-        return KeyDetails(key, result, self._supports(Capability.SIBLINGS), place, events)
+        place = self._engine.ring(timeout_s=REQUEST_TIMEOUT_S).locate(key.encode())
+        events = self._events(key) if self._engine.supports(Capability.KEY_HISTORY) else None
+        return KeyDetails(key, result, self._engine.supports(Capability.SIBLINGS), place, events)
 
     def _events(self, key: str) -> list[NodeEvent]:
-        with closing(self._engine.events()) as logs:
+        with closing(Events.of(self._engine).events()) as logs:
             lines = (line for log in logs.by_name.values() for line in log.new_lines())
             events = (read_event(line) for line in lines if b'"key' in line)
             return [event for event in events if event is not None and mentions_key(event, key)]

@@ -9,7 +9,7 @@ import, so the modules that need it are imported on first use.
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kvctl.engine.base import Engine
+from kvctl.engine import roles
 from kvctl.engine.capabilities import Capability, UnsupportedError, describe_usage
 from kvctl.extensions.targets.fault_schedule import FaultKind
 from kvctl.extensions.targets.registry import open_target, require_cassandra_driver
@@ -40,24 +40,24 @@ if TYPE_CHECKING:
 
 _STATUS_TIMEOUT_MIN_S = 2.0
 _NEEDS_OWN_CLUSTER = frozenset(
-    capability.value
-    for capability in (
-        Capability.CLUSTER_CONTROL,
-        Capability.NODE_CONTROL,
-        Capability.MEMBERSHIP,
+    need.feature
+    for need in (
+        roles.ClusterControl,
+        roles.NodeControl,
+        roles.MembershipControl,
         Capability.CAPACITIES,
-        Capability.NETWORK_FAULTS,
-        Capability.REPAIR,
-        Capability.LOGS,
-        Capability.EXEC,
-        Capability.NODETOOL,
-        Capability.SETTINGS,
-        Capability.STORAGE,
+        roles.NetworkFaults,
+        roles.Repair,
+        roles.Logs,
+        roles.Environment,
+        roles.Nodetool,
+        roles.Settings,
+        roles.StorageControl,
     )
 )
 
 
-class CassandraEngine(Engine):
+class CassandraEngine(roles.Surveys):
     """A Cassandra cluster that kvctl reaches as an ordinary client.
 
     A subclass for a cluster that kvctl runs overrides `name`, `url` and `node_name`.
@@ -65,18 +65,7 @@ class CassandraEngine(Engine):
 
     label = "Cassandra"
     capabilities = frozenset(
-        {
-            Capability.KEY_VALUE,
-            Capability.EXPIRY,
-            Capability.LOAD,
-            Capability.STATUS,
-            Capability.RING,
-            Capability.KEYSPACES,
-            Capability.GOSSIP,
-            Capability.HINTS,
-            Capability.WAIT,
-            Capability.DASHBOARD,
-        }
+        {Capability.EXPIRY, Capability.LOAD, Capability.KEYSPACES, Capability.DASHBOARD}
     )
 
     def __init__(self, options: EngineOptions) -> None:
@@ -95,7 +84,7 @@ class CassandraEngine(Engine):
                 hint="use the cluster's own tools, such as nodetool, or see `kvctl help cassandra` "
                 "for how to start a local cluster",
             )
-        if feature == Capability.BENCH.value:
+        if feature == Capability.BENCH.feature:
             return UnsupportedError(
                 f"cannot use {subject} without --target: kvctl did not start this "
                 "cluster, which may be in production"
@@ -111,7 +100,7 @@ class CassandraEngine(Engine):
     def _alternative(self, usage: str | Words) -> Hint:
         """Return the hint for an unsupported command, or "" if nothing replaces it."""
         if usage == ("backup",):
-            is_local = Capability.NODETOOL in self.capabilities
+            is_local = isinstance(self, roles.Nodetool)
             snapshot = "kvctl nodetool NODE -- snapshot" if is_local else "nodetool snapshot"
             return f"run `kvctl dump > FILE` to export the records, or `{snapshot}` for each node"
         if usage == ("restore",):

@@ -6,7 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cli.slow_disks import name_slow_disks
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Engine
+from kvctl.engine.roles import Events
 from kvctl_node.errors import IndeterminateError
 from kvctl_node.protocol.events import WasStalled
 
@@ -19,7 +20,7 @@ def stall(age_s: int, commit_ms: int | None = 2500) -> WasStalled:
 
 
 def engine_with(**logs: list[WasStalled]) -> Mock:
-    engine = Mock(capabilities={Capability.EVENTS})
+    engine = Mock(Events)
     engine.events.return_value.by_name = {
         name: Mock(new_lines=[*map(WasStalled.to_line, events), b"{}"].copy)
         for name, events in logs.items()
@@ -49,7 +50,6 @@ def test_no_other_stall_blames_a_disk(stalls: list[tuple[int, int | None]]) -> N
 
 
 def test_the_error_stands_if_there_are_no_logs_to_read() -> None:
-    unreadable, incapable = engine_with(), engine_with(n1=[stall(1)])
+    unreadable, incapable = engine_with(), Mock(Engine)
     unreadable.events.side_effect = PermissionError
-    incapable.capabilities = set()
     assert message_from(unreadable) == message_from(incapable) == TIMEOUT

@@ -1,15 +1,16 @@
 """Tests for selecting an engine by URL or cluster directory, and for its capability checks."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.cli.app import main
 from kvctl.cli.registration import all_commands
 from kvctl.engine import registry
-from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import Healed
+from kvctl.engine.roles import NetworkFaults
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.paths import cluster_directory
@@ -18,9 +19,10 @@ from kvctl_node.config import ClusterConfig
 CALLS: list[str] = []
 
 
-class FaultsOnly(Engine):
+class FaultsOnly(NetworkFaults):
     label = "the test engine"
-    capabilities = frozenset({Capability.NETWORK_FAULTS})
+    capabilities = frozenset[Capability]()
+    connect = ring = gossip = hints = wait = inject_fault = faults = NotImplemented
 
     def __init__(self, options: registry.EngineOptions) -> None:
         self._cluster = options.cluster
@@ -32,6 +34,9 @@ class FaultsOnly(Engine):
     @property
     def config(self) -> ClusterConfig:
         return new_config("test", UpOptions())[0]
+
+    def status(self, *, timeout_s: float) -> Mock:
+        return Mock(nodes=())
 
     def heal(self, fault_id: str = "") -> Healed:
         CALLS.append(f"heal {self.name}")
@@ -74,6 +79,7 @@ def test_a_cluster_directory_names_its_engine(capsys: pytest.CaptureFixture[str]
         ("why k", "why", "key histories"),
         ("timeline", "timeline", "node events"),
         ("node add", "node add", "membership changes"),
+        ("faults --reveal", "faults --reveal", "hidden faults"),
         ("link n1>n2 --delay 5ms", "link --delay", "delaying messages"),
     ],
 )
@@ -88,5 +94,5 @@ def test_a_missing_capability_is_one_sentence(
 def test_every_capability_is_needed_by_a_command_or_option() -> None:
     commands = [command for command in all_commands() if command.needs is not None]
     needed = {item.needs for command in commands for item in (command, *command.parameters)}
-    # `config set` serves both engines, so only `Engine.set_quorum` and its dialog need this one.
-    assert needed - {None} == set(Capability) - {Capability.QUORUM_SETTINGS}
+    # `config set` serves both engines, so only the dashboard and `check` need this one.
+    assert set(Capability) - needed == {Capability.QUORUM_SETTINGS}

@@ -59,11 +59,10 @@ class FakeCassandra(FakeCluster):
 
 
 class FakeEngine(CassandraEngine):
-    """An engine with the capabilities of a real one, which operates on a `FakeCassandra`."""
+    """An engine for a URL, which operates on a `FakeCassandra`."""
 
-    def __init__(self, cluster: FakeCassandra, *, is_local: bool) -> None:
-        super().__init__(EngineOptions("shop") if is_local else BY_URL)
-        self.capabilities = (LocalCassandraEngine if is_local else CassandraEngine).capabilities
+    def __init__(self, cluster: FakeCassandra, options: EngineOptions) -> None:
+        super().__init__(options)
         self._cluster = cluster
         self.kill, self.start, self.heal = cluster.kill, cluster.start, cluster.heal
 
@@ -97,6 +96,10 @@ class FakeEngine(CassandraEngine):
         return (replace(row, state="repaired", finished=True),)
 
 
+class FakeLocalEngine(FakeEngine, LocalCassandraEngine):
+    """The same engine, with the roles and capabilities of a local cluster."""
+
+
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCassandra]:
     monkeypatch.setattr(tasks, "REFRESH_S", 0.01)
@@ -113,12 +116,13 @@ def run(
     read_only: bool = False,
     usage_marker: Path | None = None,
 ) -> KvctlApp:
+    engine, options = (FakeLocalEngine, EngineOptions("shop")) if is_local else (FakeEngine, BY_URL)
     app = KvctlApp(
         ScriptedFeed(),
         usage_marker=usage_marker,
         clock=lambda: NOW_MS,
         cluster_option="",
-        open_engine=lambda: FakeEngine(cluster, is_local=is_local),
+        open_engine=lambda: engine(cluster, options),
         read_only=read_only,
         paints_per_s=0,
     )

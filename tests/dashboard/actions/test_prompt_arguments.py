@@ -8,6 +8,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.dashboard.actions.commands import COMMANDS, ClusterCommand, usages
 from kvctl.dashboard.actions.syntax import Syntax
 from kvctl.dashboard.command_line import parse_command
@@ -64,7 +65,7 @@ def effect_of(line: str) -> str:
     resolved = parse_command(line, VIEW, PAGE_NAMES)
     if isinstance(resolved, str):
         return resolved
-    engine = MagicMock(capabilities=frozenset(Capability))
+    engine = MagicMock(BuiltinEngine, capabilities=frozenset(Capability))
     engine.kill.return_value = engine.start.return_value = engine.restart.return_value = ()
     engine.members().config = FakeCluster().config
     with suppress(TypeError, ValueError, AttributeError):  # It cannot describe a mock's response.

@@ -26,6 +26,7 @@ from kvctl.dashboard.command_line import SHELL_ONLY_COMMANDS, parse_command
 from kvctl.dashboard.model.partition_plan import connected_plan
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.engine.roles import Settings
 from kvctl.health.multi_dc_quorum import with_data_centers
 from kvctl.text.shell_script import split_command_line
 from kvctl.text.width import cell_width
@@ -298,6 +299,6 @@ def test_long_command_wraps_with_line_continuations() -> None:
 @pytest.mark.parametrize("level", ["local", "quorum"])
 def test_setting_a_quorum_says_if_the_default_level_ignores_it(level: str) -> None:
     view = replace(VIEW, quorum=with_data_centers(VIEW.quorum, {"n1": "a", "n2": "b"}, level))
-    engine = MagicMock(**{"config.quorum": VIEW.quorum})
+    engine = MagicMock(Settings, **{"config.quorum": VIEW.quorum})
     result = resolve_command(view, "config", "set", "w", "3").perform(engine)
     assert ("--level quorum" in result.message) == (level == "local")

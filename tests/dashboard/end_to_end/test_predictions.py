@@ -27,6 +27,7 @@ from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.traffic import generator
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.roles import NetworkFaults, NodeControl
 from kvctl.health.request_model import RangeHealth
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.sections import TimingConfig
@@ -303,7 +304,7 @@ def test_two_data_centers(monkeypatch: pytest.MonkeyPatch, level: str) -> None:
 def test_every_kind_of_fault_is_covered() -> None:
     """A new command or effect needs an entry in `FAULTS`, and a rule in `Impairments`."""
     lines = [line.split() for seed in SEEDS for line in random_commands(seed, NAMES)]
-    disruptive = (Capability.NETWORK_FAULTS, Capability.HOST_FAULTS, Capability.NODE_CONTROL)
+    disruptive = (NetworkFaults, Capability.HOST_FAULTS, NodeControl)
     commands = {
         name
         for name in COMMANDS

@@ -1,27 +1,27 @@
-"""The manual's table of which commands work on which engine, generated from the capabilities."""
+"""The manual's table of which commands work on which engine, generated from their definitions."""
 
 from kvctl.cli.parsing import Command
 from kvctl.cli.registration import all_commands
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.base import Engine, EngineOptions
 from kvctl.extensions.cassandra.engine import CassandraEngine
 from kvctl.extensions.cassandra.local.engine import LocalCassandraEngine
 
 ENGINES = {
-    "Built-in": BuiltinEngine.capabilities,
-    "Local Cassandra": LocalCassandraEngine.capabilities,
-    "Cassandra by URL": CassandraEngine.capabilities,
+    "Built-in": BuiltinEngine(EngineOptions()),
+    "Local Cassandra": LocalCassandraEngine(EngineOptions()),
+    "Cassandra by URL": CassandraEngine(EngineOptions()),
 }
 
 
-def support(command: Command, capabilities: frozenset[Capability]) -> str:
+def support(command: Command, engine: Engine) -> str:
     """Return "no", or "yes" with the options and arguments that the engine rejects."""
-    if command.needs not in capabilities:
+    if not engine.supports(command.needs):
         return "no"
     rejected = [
         f"`{name}`"
         for param in command.parameters
-        if param.needs is not None and param.needs not in capabilities
+        if param.needs is not None and not engine.supports(param.needs)
         for name in str(param).split("|")
     ]
     return f"yes, except {', '.join(rejected)}" if rejected else "yes"
@@ -32,7 +32,7 @@ def engine_support() -> str:
     groups: dict[tuple[str, ...], list[str]] = {}
     for command in all_commands():
         if command.needs is not None:
-            cells = tuple(support(command, capabilities) for capabilities in ENGINES.values())
+            cells = tuple(support(command, engine) for engine in ENGINES.values())
             groups.setdefault(cells, []).append(f"`{command.path}`")
     by_reach = sorted(groups, key=lambda cells: cells.count("no"))
     rows = [

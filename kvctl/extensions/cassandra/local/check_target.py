@@ -5,6 +5,7 @@ import time
 from kvctl.engine.base import Engine
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
+from kvctl.engine.roles import NetworkFaults, NodeControl
 from kvctl.extensions.targets.cassandra.target import CassandraTarget
 from kvctl.extensions.targets.fault_schedule import FaultKind, PlannedFault
 from kvctl.extensions.targets.target import FaultLifecycle, RequestOptions
@@ -26,14 +27,14 @@ class LocalCassandraTarget(CassandraTarget):
         super().__init__(url, options)  # Connect last, so that an error leaves no session open.
 
     def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
-        engine = self._engine
+        engine, network = NodeControl.of(self._engine), NetworkFaults.of(self._engine)
         names = [self._names[split_server(node)[1]] for node in fault.nodes]
         match fault.kind:
             case FaultKind.PARTITION:
                 links = LinkSelector.parse("partition", [names])
-                injected = engine.inject_fault(links, FaultOptions(drop=True))
+                injected = network.inject_fault(links, FaultOptions(drop=True))
                 yield 0
-                yield sum(healed.hits for healed in engine.heal(injected))
+                yield sum(healed.hits for healed in network.heal(injected))
             case FaultKind.PAUSE:
                 paused = engine.pause(*names)
                 yield 0

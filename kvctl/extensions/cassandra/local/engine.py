@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from kvctl.engine import roles
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected
@@ -74,32 +75,30 @@ if TYPE_CHECKING:
     from kvctl.bench.worker import WorkerConfig
     from kvctl.extensions.cassandra.client import CassandraClient
 
-PROCESS_CAPABILITIES = frozenset(
-    {
-        Capability.CLUSTER_CONTROL,
-        Capability.NODE_CONTROL,
-        Capability.ROLLING_RESTART,
-        Capability.TIMED_ACTIONS,
-        Capability.MEMBERSHIP,
-        Capability.EXEC,
-        Capability.LOGS,
-        Capability.NETWORK_FAULTS,
-        Capability.LINK_DELAY,
-        Capability.REPAIR,
-        Capability.NODETOOL,
-        Capability.SETTINGS,
-        Capability.STORAGE,
-        Capability.BENCH,
-    }
-)
-"""The capabilities that come from running the nodes, rather than from CQL."""
 _HEALTH_TIMEOUT_S = 5.0
 
 
-class LocalCassandraEngine(CassandraEngine):
+class LocalCassandraEngine(
+    CassandraEngine,
+    roles.ClusterControl,
+    roles.NodeControl,
+    roles.MembershipControl,
+    roles.NetworkFaults,
+    roles.StorageControl,
+    roles.Repair,
+    roles.Settings,
+    roles.Logs,
+    roles.Environment,
+    roles.Nodetool,
+):
     """A named cluster of Cassandra nodes on this host."""
 
-    capabilities = CassandraEngine.capabilities | PROCESS_CAPABILITIES
+    capabilities = CassandraEngine.capabilities | {
+        Capability.ROLLING_RESTART,
+        Capability.TIMED_ACTIONS,
+        Capability.LINK_DELAY,
+        Capability.BENCH,
+    }
 
     def __init__(self, options: EngineOptions) -> None:
         super().__init__(options)
@@ -275,14 +274,14 @@ class LocalCassandraEngine(CassandraEngine):
         statements = None if options.schema is None else read_statements(options.schema)
         with suppress(ClusterNotFoundError):
             ProxiedNetwork(self._load()).reset()
-        if statements is None:
-            super().reset(options, quorum)
+        if statements is not None:
+            self.up(replace(options, schema=None))
+            with self._lock() as cluster:
+                restore_schema(cluster, statements)
             return
-        self.up(replace(options, schema=None))
-        with self._lock() as cluster:
-            restore_schema(cluster, statements)
-
-    def delete_all(self) -> None:
+        with suppress(ClusterNotFoundError):
+            self.heal()
+        self.up(options)
         cluster = self._load()
         with cql_session(cluster) as session:
             truncate_tables(session)

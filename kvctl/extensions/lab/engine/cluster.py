@@ -12,7 +12,7 @@ from kvctl.client import GetResult, KeyValueClient
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.cluster.monitoring.wait import parse_condition
 from kvctl.cluster.repair import hints_document
-from kvctl.engine.base import Engine
+from kvctl.engine import roles
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected, require_supported
 from kvctl.engine.key_copies import KeyCopies
@@ -55,7 +55,15 @@ WAIT_S_MIN = 120.0
 """The shortest timeout of a wait. Simulated time is cheap, and steps make the nodes slower."""
 
 
-class LabEngine(Engine):
+class LabEngine(
+    roles.NodeControl,
+    roles.MembershipControl,
+    roles.NetworkFaults,
+    roles.HintControl,
+    roles.Repair,
+    roles.Copies,
+    roles.Events,
+):
     """An `Engine` that operates on a lab run.
 
     A UI can pass its own `take` function to execute and display the steps.
@@ -64,7 +72,6 @@ class LabEngine(Engine):
     label = "the lab"
     capabilities = frozenset(
         {
-            Capability.KEY_VALUE,
             Capability.SIBLINGS,
             Capability.EXPIRY,
             Capability.REVISIONS,
@@ -73,20 +80,8 @@ class LabEngine(Engine):
             Capability.READ_REPAIR_MODES,
             Capability.LOAD,
             Capability.BENCH,
-            Capability.STATUS,
-            Capability.RING,
-            Capability.COPIES,
-            Capability.GOSSIP,
-            Capability.WAIT,
-            Capability.EVENTS,
-            Capability.NODE_CONTROL,
-            Capability.MEMBERSHIP,
             Capability.CAPACITIES,
-            Capability.NETWORK_FAULTS,
             Capability.MESSAGE_FAULTS,
-            Capability.HINTS,
-            Capability.HINT_CONTROL,
-            Capability.REPAIR,
         }
     )
 
