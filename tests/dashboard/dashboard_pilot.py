@@ -161,6 +161,7 @@ class FakeCluster:
         return SimpleNamespace(
             failover_dc=None,
             found=True,
+            key=key,
             possibly_stale=False,
             siblings=versions,
             context="seen",

@@ -4,7 +4,7 @@ Network faults affect messages between nodes, unless `link` names `client` as an
 applies its own faults, persists them across restarts, and removes them when `--for` expires.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Annotated
 
 import msgspec
@@ -35,6 +35,7 @@ from kvctl_node.protocol.link_fault import MESSAGE_KINDS
 _PROCESS_STATE_TIMEOUT_S = 0.1
 """The timeout of a health check whose purpose is the state of the processes, not their replies."""
 NO_DELAY = Milliseconds(0)
+_Fault = tuple[LinkSelector, FaultOptions]
 DryRun = Annotated[
     bool,
     "Show what each side of the partition could read and write, and what clients could with other "
@@ -78,8 +79,7 @@ def partition(
     if dry_run:
         preview_cut(run, links)
         return
-    selector = LinkSelector.parse("partition", groups)
-    _inject(run, selector, FaultOptions(drop=True, for_s=for_, hidden=hidden))
+    _inject(run, *_partition_fault(groups), for_, hidden)
     if hidden:
         return
     if bridges:
@@ -89,9 +89,13 @@ def partition(
     _note_detection_delay(run)
 
 
+def _partition_fault(groups: list[str]) -> _Fault:
+    return LinkSelector.parse("partition", groups), FaultOptions(drop=True)
+
+
 @prechecks(partition)
 def _precheck_partition(run: Invocation, groups: list[str]) -> None:
-    _precheck_fault(run, LinkSelector.parse("partition", groups), FaultOptions(drop=True))
+    _precheck_fault(run, *_partition_fault(groups))
 
 
 @command("isolate", needs=NetworkFaults, ignore_broken_pipe=True)
@@ -116,12 +120,12 @@ def isolate(
       kvctl isolate n1 --in          n1 can send but not receive
       kvctl isolate n1 --out         n1 can receive but not send
     """
-    selector = isolation_selector(nodes, inward=inward, outward=outward)
+    selector, effect = _isolation_fault(nodes, inward, outward)
     if dry_run:
         config = run.engine.config
         preview_cut(run, selector.resolve(config.names, node_groups(config)))
         return
-    _inject(run, selector, FaultOptions(drop=True, for_s=for_, hidden=hidden))
+    _inject(run, selector, effect, for_, hidden)
     if not hidden:
         _note_detection_delay(run)
 
@@ -135,11 +139,11 @@ def _note_detection_delay(run: Invocation) -> None:
         )
 
 
-def isolation_selector(nodes: Names, *, inward: bool, outward: bool) -> LinkSelector:
-    """Return the links that `isolate` cuts. Without --in or --out, it cuts both directions."""
-    if inward == outward:
+def _isolation_fault(nodes: Names, inward: bool, outward: bool) -> _Fault:
+    if inward == outward:  # Without --in or --out, both directions are cut.
         inward = outward = True
-    return LinkSelector.parse("isolate", [nodes], inward=inward, outward=outward)
+    selector = LinkSelector.parse("isolate", [nodes], inward=inward, outward=outward)
+    return selector, FaultOptions(drop=True)
 
 
 class EffectOptions(Struct, frozen=True):
@@ -179,10 +183,10 @@ class EffectOptions(Struct, frozen=True):
         Between(1),
     ] = 0
 
-    def to_fault_options(self, for_s: float | None) -> FaultOptions:
+    def to_fault_options(self) -> FaultOptions:
         """Return the fault's effect, or raise `InvalidRequestError` if there is none."""
-        options = FaultOptions(**msgspec.structs.asdict(self), for_s=for_s).normalized()
-        if options == FaultOptions(for_s=for_s):
+        options = FaultOptions(**msgspec.structs.asdict(self)).normalized()
+        if options == FaultOptions():
             raise InvalidRequestError(
                 "no effect specified for the link",
                 hint="add --delay, --loss, --dup, --drop or --reset",
@@ -225,18 +229,21 @@ def link(
       kvctl link '*>client' --reset --first 1          lose exactly the next reply
       kvctl link 'client<>*' --reset                   reset client connections
     """
-    selector = LinkSelector.parse("link", [links])
-    _inject(run, selector, effect.to_fault_options(for_)._replace(hidden=hidden))
+    _inject(run, *_link_fault(links, effect), for_, hidden)
+
+
+def _link_fault(links: Names, effect: EffectOptions) -> _Fault:
+    return LinkSelector.parse("link", [links]), effect.to_fault_options()
 
 
 @prechecks(link)
 def _precheck_effect(effect: EffectOptions) -> None:
-    effect.to_fault_options(None)
+    effect.to_fault_options()
 
 
 @prechecks(link)
 def _precheck_link(run: Invocation, links: Names, effect: EffectOptions) -> None:
-    _precheck_fault(run, LinkSelector.parse("link", [links]), effect.to_fault_options(None))
+    _precheck_fault(run, *_link_fault(links, effect))
 
 
 @command("clock", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
@@ -258,13 +265,16 @@ def clock(
       kvctl clock n1 --skew 1h                 set n1 one hour ahead
       kvctl clock n1 n2 --skew -30s --for 1m   set two clocks back for a minute
     """
-    effect = FaultOptions(skew_ms=skew_ms, for_s=for_, hidden=hidden)
-    _inject(run, LinkSelector.parse("clock", [nodes]), effect)
+    _inject(run, *_clock_fault(nodes, skew_ms), for_, hidden)
+
+
+def _clock_fault(nodes: Names, skew_ms: Offset) -> _Fault:
+    return LinkSelector.parse("clock", [nodes]), FaultOptions(skew_ms=skew_ms)
 
 
 @prechecks(clock)
 def _precheck_skew(run: Invocation, skew_ms: Offset) -> None:
-    _precheck_fault(run, LinkSelector.parse("clock", ["n1"]), FaultOptions(skew_ms=skew_ms))
+    _precheck_fault(run, *_clock_fault(("n1",), skew_ms))
 
 
 @command("disk", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
@@ -288,14 +298,26 @@ def disk(
       kvctl disk n1 --full
       kvctl disk n2 n3 --delay 200ms --for 1m
     """
-    effect = disk_effect(full=full, delay_ms=delay_ms, for_s=for_, hidden=hidden)
-    _inject(run, LinkSelector.parse("disk", [nodes]), effect)
+    _inject(run, *_disk_fault(nodes, full, delay_ms), for_, hidden)
+
+
+def _disk_fault(nodes: Names, full: bool, delay_ms: Milliseconds) -> _Fault:
+    return LinkSelector.parse("disk", [nodes]), disk_effect(full=full, delay_ms=delay_ms)
 
 
 @prechecks(disk)
 def _precheck_disk(run: Invocation, full: bool, delay_ms: Milliseconds) -> None:
-    effect = disk_effect(full=full, delay_ms=delay_ms)
-    _precheck_fault(run, LinkSelector.parse("disk", ["n1"]), effect)
+    _precheck_fault(run, *_disk_fault(("n1",), full, delay_ms))
+
+
+FAULT_BUILDERS: dict[str, Callable[..., _Fault]] = {
+    "partition": _partition_fault,
+    "isolate": _isolation_fault,
+    "link": _link_fault,
+    "clock": _clock_fault,
+    "disk": _disk_fault,
+}
+"""The builders by command name. Each takes some of its command's parameters, operands first."""
 
 
 def _precheck_fault(run: Invocation, selector: LinkSelector, options: FaultOptions) -> None:
@@ -306,10 +328,13 @@ def _precheck_fault(run: Invocation, selector: LinkSelector, options: FaultOptio
     new_fault(options, "f1", selector.kind, links, selector.resolve_hosts(names, groups))
 
 
-def _inject(run: Invocation, selector: LinkSelector, options: FaultOptions) -> None:
+def _inject(
+    run: Invocation, selector: LinkSelector, effect: FaultOptions, for_s: float | None, hidden: bool
+) -> None:
     """Inject a fault and print it, or only its ID if it is hidden."""
+    options = effect._replace(for_s=for_s, hidden=hidden)
     injected = NetworkFaults.of(run.engine).inject_fault(selector, options)
-    if options.hidden:
+    if hidden:
         injected = Injected(injected.fault.redacted(), told=(), later=())
     fault = injected.fault
     document = InjectedDocument(

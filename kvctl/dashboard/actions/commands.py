@@ -173,7 +173,9 @@ def _selected_nodes(view: ClusterView, line: CommandLine) -> list[str]:
 
 
 def _process(view: ClusterView, line: CommandLine) -> Action:
-    action = _process_action(line.path, _selected_nodes(view, line), **line.duration)
+    for_s = line.values.get("for_")
+    duration = {} if for_s is None else {"for_s": for_s}
+    action = _process_action(line.path, _selected_nodes(view, line), **duration)
     options = [word for word in line.options if word != "--all"]
     return action._replace(words=(*action.words, *options))
 
@@ -460,17 +462,17 @@ COMMANDS: dict[str, DashboardCommand] = {
         operands="NODE",
         description="erase all data on a node and restart it",
     ),
-    "partition": _runs("partition", "groups for_", faults.partition, _node_names),
-    "isolate": _runs("isolate", "nodes inward outward for_", faults.isolate, _node_names),
+    "partition": _runs("partition", "groups for_", faults.inject, _node_names),
+    "isolate": _runs("isolate", "nodes inward outward for_", faults.inject, _node_names),
     "link": _runs(
         "link",
         "links drop reset delay_ms jitter_ms loss duplicate messages first for_",
-        faults.link,
+        faults.inject,
         operands="LINK... --delay DURATION",
     ),
-    "clock": _runs("clock", "nodes skew_ms for_", faults.clock, _node_names),
+    "clock": _runs("clock", "nodes skew_ms for_", faults.inject, _node_names),
     "disk": _runs(
-        "disk", "nodes full delay_ms for_", faults.disk, _node_names, operands="NODE... --full"
+        "disk", "nodes full delay_ms for_", faults.inject, _node_names, operands="NODE... --full"
     ),
     "heal": _runs(
         "heal",

@@ -1,13 +1,12 @@
 """Actions that inject and heal faults."""
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.cli.parsing import rule_parameters
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
 from kvctl.engine.fault_text import format_effect, format_links
-from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.roles import HiddenFaults, NetworkFaults
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
@@ -15,20 +14,17 @@ from kvctl.text.plural import pluralize
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
-    from kvctl.engine.faults import FaultOptions
 
 
-def _fault_action(
-    view: ClusterView,
-    line: CommandLine,
-    args: Sequence[str],
-    selector: LinkSelector,
-    effect: "FaultOptions | None" = None,
-) -> Action:
-    """Build the action that injects a fault. The default effect is a cut."""
-    from kvctl.engine.faults import FaultOptions, new_fault  # noqa: PLC0415 - fast startup
+def inject(view: ClusterView, line: CommandLine) -> Action:
+    """Build the action that injects the same fault as the command does in a shell."""
+    from kvctl.cli.commands.faults import FAULT_BUILDERS  # noqa: PLC0415 - fast startup
+    from kvctl.engine.faults import new_fault  # noqa: PLC0415 - fast startup
 
-    options = (effect or FaultOptions(drop=True))._replace(for_s=line.values["for_"])
+    build = FAULT_BUILDERS[line.path]
+    operands, *settings = (line.values[name] for name in rule_parameters(build))
+    selector, effect = build(operands, *settings)
+    options = effect._replace(for_s=line.values["for_"])
     links = selector.resolve(tuple(view.nodes), view.node_groups)
     hosts = selector.resolve_hosts(tuple(view.nodes), view.node_groups)
     fault = new_fault(options, "new", selector.kind, links, hosts)
@@ -45,42 +41,7 @@ def _fault_action(
             is_in_effect=lambda later: fault_id in later.faults,
         )
 
-    return Action(line.words(args), perform, faults=(fault,))
-
-
-def partition(view: ClusterView, line: CommandLine) -> Action:
-    groups = line.values["groups"]
-    return _fault_action(view, line, groups, LinkSelector.parse("partition", groups))
-
-
-def isolate(view: ClusterView, line: CommandLine) -> Action:
-    from kvctl.cli.commands.faults import isolation_selector  # noqa: PLC0415 - fast startup
-
-    nodes = line.values["nodes"]
-    selector = isolation_selector(
-        nodes, inward=line.values["inward"], outward=line.values["outward"]
-    )
-    return _fault_action(view, line, nodes, selector)
-
-
-def link(view: ClusterView, line: CommandLine) -> Action:
-    links, effect = line.values["links"], line.values["effect"].to_fault_options(None)
-    return _fault_action(view, line, links, LinkSelector.parse("link", [links]), effect)
-
-
-def clock(view: ClusterView, line: CommandLine) -> Action:
-    from kvctl.engine.faults import FaultOptions  # noqa: PLC0415 - fast startup
-
-    nodes, effect = line.values["nodes"], FaultOptions(skew_ms=line.values["skew_ms"])
-    return _fault_action(view, line, nodes, LinkSelector.parse("clock", [nodes]), effect)
-
-
-def disk(view: ClusterView, line: CommandLine) -> Action:
-    from kvctl.engine.faults import disk_effect  # noqa: PLC0415 - fast startup
-
-    nodes = line.values["nodes"]
-    effect = disk_effect(full=line.values["full"], delay_ms=line.values["delay_ms"])
-    return _fault_action(view, line, nodes, LinkSelector.parse("disk", [nodes]), effect)
+    return Action(line.words(operands), perform, faults=(fault,))
 
 
 def reveal() -> Action:

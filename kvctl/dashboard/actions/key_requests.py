@@ -60,37 +60,33 @@ def write(
 
 
 def resolve_siblings(
-    engine: "Engine",
-    key: str,
-    expected: Sequence[Dot],
-    merge: MergeFunction,
-    picked: Dot | None = None,
+    engine: "Engine", key: str, expected: Sequence[Dot], choice: Dot | MergeFunction
 ) -> Resolution:
-    """Read the key again and replace its siblings with the result of `merge`.
+    """Read the key again, and keep the sibling `choice` or write the value that it returns.
 
-    The result inherits the expiry of the sibling `picked`, or else of the key. Raise
-    `ChangedMeanwhileError` without writing if the siblings' dots differ from `expected`.
+    Raise `ChangedMeanwhileError` without writing if the siblings' dots differ from `expected`.
     """
     with connect(engine) as client:
         current = client.get(key)
-        if sorted(version.dot for version in current.siblings) != sorted(expected):
+        versions = {version.dot: version for version in current.siblings}
+        if sorted(versions) != sorted(expected):
             raise ChangedMeanwhileError(
                 f"key {key!r} has changed since it was displayed; nothing was written",
                 hint="review the current siblings and try again",
             )
-        if current.type != "value":
-            if picked is None:
-                raise KvctlError(
-                    f"a sibling of key {key!r} is a counter or a set; nothing was written",
-                    hint="keep one of the siblings instead",
-                )
-            kept = next(version for version in current.siblings if version.dot == picked)
-            return Resolution(keep_version(client, current, kept), ())
-        values = {version.dot: version.value for version in current.siblings}
-        expiries = {version.dot: version.expires_ms for version in current.siblings}
-        expires_ms = current.expires_ms if picked is None else expiries[picked]
-        result = write(client, key, merge(values), expires_ms, context=current.context)
-    return Resolution(result, tuple(values.values()), tuple(expiries.values()))
+        is_plain = current.type == "value"
+        values = {dot: version.value for dot, version in versions.items() if is_plain}
+        if not callable(choice):
+            result = keep_version(client, current, versions[choice])
+        elif is_plain:
+            result = write(client, key, choice(values), current.expires_ms, context=current.context)
+        else:
+            raise KvctlError(
+                f"a sibling of key {key!r} is a counter or a set; nothing was written",
+                hint="keep one of the siblings instead",
+            )
+    expiries = tuple(version.expires_ms for version in current.siblings)
+    return Resolution(result, tuple(values.values()), expiries)
 
 
 def restore_siblings(engine: "Engine", key: str, resolution: Resolution) -> None:

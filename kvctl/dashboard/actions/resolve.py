@@ -42,7 +42,7 @@ def keep_sibling(conflict: KeyConflict, dot: Dot) -> Action:
         preview.append(_DELETES_KEY)
     if any(version.type != "value" for version in conflict.versions):
         preview.append("This cannot be undone.")
-    return _resolution_action(conflict, words, lambda values: values[dot], preview, picked=dot)
+    return _resolution_action(conflict, words, dot, preview)
 
 
 def _preview_line(version: SiblingVersion, *, kept: bool) -> str:
@@ -157,15 +157,14 @@ def _resolve_command(conflict: KeyConflict, rule: str, value: str) -> tuple[str,
 def _resolution_action(
     conflict: KeyConflict,
     words: tuple[str, ...],
-    choose: MergeFunction,
+    choice: Dot | MergeFunction,
     preview: Sequence[str] = (),
-    picked: Dot | None = None,
 ) -> Action:
     dots = [version.dot for version in conflict.versions]
     key = abbreviate(conflict.key)
 
     def perform(engine: "Engine") -> ActionResult:
-        resolution = resolve_siblings(engine, conflict.key, dots, choose, picked)
+        resolution = resolve_siblings(engine, conflict.key, dots, choice)
 
         def undo(engine: "Engine") -> ActionResult:
             restore_siblings(engine, conflict.key, resolution)

@@ -39,12 +39,6 @@ class CommandLine(NamedTuple):
             return (*self.path.split(), *self.options, "--", *arguments)
         return command_arguments(self.path, arguments, self.options)
 
-    @property
-    def duration(self) -> dict[str, float]:
-        """The `--for` option as keyword arguments for `NodeControl`. Empty if it is unset."""
-        for_s = self.values.get("for_")
-        return {} if for_s is None else {"for_s": for_s}
-
 
 class Syntax(NamedTuple):
     """The part of a CLI command that the dashboard can run."""
