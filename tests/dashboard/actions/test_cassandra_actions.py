@@ -306,7 +306,7 @@ def test_features_that_cassandra_lacks_are_not_offered(cluster: FakeCassandra) -
         await dashboard.press("escape", "enter")
         assert "decommission" in dashboard.text and "capacity" not in dashboard.text
         await dashboard.press("escape", "A")
-        await dashboard.until(lambda: "will move" in dashboard.text)
+        await dashboard.until(lambda: "to move" in dashboard.text)
         assert "capacity" not in dashboard.text + text
 
     run(scenario, cluster)

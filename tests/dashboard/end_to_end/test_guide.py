@@ -73,7 +73,7 @@ def test_a_capacity_can_be_chosen_for_an_existing_and_a_new_node(cluster: Cluste
 
         await enter(dashboard, *keys.split())
         await dashboard.press(*str(capacity), "enter")
-        await dashboard.until(lambda: "will move" in dashboard.text)
+        await dashboard.until(lambda: "to move" in dashboard.text)
         await enter(dashboard, "y")
         await dashboard.until(is_rebalanced)
 
