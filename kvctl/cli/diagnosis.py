@@ -1,6 +1,6 @@
 """Hints for failed requests, which name what is wrong with the cluster and how to fix it."""
 
-# ruff: noqa: PLC0415 - every command loads this module, but only a failed one assesses the cluster
+# ruff: noqa: PLC0415 - several commands load this module, but only a failure needs an assessment
 
 from collections.abc import Mapping
 from contextlib import suppress

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.diagnosis import diagnose_unreachable, name_the_cause
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command, apply_rules
 from kvctl.engine.base import Engine
@@ -71,13 +70,15 @@ def _run(
     except (ClusterUnreachableError, UnavailableError, IndeterminateError) as error:
         if (used := invocation.used_engine) is None:
             raise
+        from kvctl.cli import diagnosis  # noqa: PLC0415 - keeps `kvctl get` fast
+
         diagnosed = error
         if isinstance(error, ClusterUnreachableError):
-            diagnosed = diagnose_unreachable(used, error)
+            diagnosed = diagnosis.diagnose_unreachable(used, error)
         if engine is None:  # A batch must not poll the nodes for every line that fails.
             from kvctl.cli.slow_disks import name_slow_disks  # noqa: PLC0415 - keeps `kvctl get` fast
 
-            name_the_cause(used, diagnosed)
+            diagnosis.name_the_cause(used, diagnosed)
             name_slow_disks(used, error)
         if diagnosed is error:
             raise

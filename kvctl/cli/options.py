@@ -12,7 +12,6 @@ from msgspec import Struct
 
 from kvctl.cli.parameters import Between, Completer, HelpSection, Seconds, Ttl
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.node_selectors import node_groups
 from kvctl.paths import choose_cluster, cluster_directory, cluster_names
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.advice import Hint
@@ -32,6 +31,8 @@ def complete_clusters(_: str | None) -> Iterable[str]:
 
 def known_nodes(cluster: str | None) -> Sequence[str]:
     """Return the node names and `@NAME` selectors, or nothing if the cluster cannot be opened."""
+    from kvctl.engine.node_selectors import node_groups  # noqa: PLC0415 - only for completion
+
     config = _config_if_readable(cluster)
     return [*config.names, *(f"@{name}" for name in node_groups(config))] if config else ()
 

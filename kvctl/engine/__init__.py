@@ -38,6 +38,5 @@ Its arguments and results:
 * `repair_progress`: the keys done, the total and the time left of a rebuild, join or repair.
 * `node_survey`: what the dashboard displays about an engine that it polls.
 
-`kvctl get` imports `base`, `roles`, `capabilities`, `registry`, `caller` and `node_selectors`, so
-keep their imports light.
+`kvctl get` imports `base`, `roles`, `capabilities`, `registry` and `caller`, so keep them light.
 """
