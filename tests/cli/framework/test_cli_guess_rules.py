@@ -134,7 +134,7 @@ node node-1 stop            did you mean `stop`?
 OPTIONS = """
 status --node n1            ...`kvctl logs NODE` or `kvctl inspect --node NODE`
 status --key k              ...`kvctl where KEY` or `kvctl inspect KEY`
-kill --key k                omit it, or use one of: --all, --for; see `kvctl kill --help`
+kill --key k                omit it, or use one of: --all, --for, --dry-run; see `kvctl kill --help`
 status --all                omit it, or use one of: --watch, ...; see `kvctl status --help`
 status --list               omit it, or use one of: --watch, ...; see `kvctl status --help`
 status --nodes              omit it, or use one of: --watch, ...; see `kvctl status --help`
@@ -163,7 +163,7 @@ put k v --ignore-ttl        omit it, or use one of: ...; see `kvctl put --help`
 demo outage --check         omit it, or use one of: ...; see `kvctl demo --help`
 put --key k v               pass KEY as an argument, without an option
 put k --input f             omit it, or use one of: ...; see `kvctl put --help`
-kill n1 --count 2           omit it, or use one of: --all, --for; see `kvctl kill --help`
+kill n1 --count 2           omit it, or use one of: --all, --for, --dry-run; see `kvctl kill --help`
 backup b --prefix p:        omit it, or use ...; see `kvctl backup --help`
 put k v --undo              omit it, or use one of: ...; see `kvctl put --help`
 status --format json        did you mean --output?
@@ -187,7 +187,7 @@ up --port x                 did you mean --base-port?
 up --size 3                 did you mean --nodes or --capacity?
 up --frob                   omit it, or use one of: --engine, ...; see `kvctl up --help`
 version --frob              omit it, or use a global option ...; see `kvctl version --help`
-kill n1 --frob              omit it, or use one of: --all, --for; see `kvctl kill --help`
+kill n1 --frob              omit it, or use one of: --all, --for, --dry-run; see `kvctl kill --help`
 kill n1 --duration 5s       did you mean --for?
 load --simulate             did you mean --dry-run?
 dump --csv                  did you mean --format csv?
