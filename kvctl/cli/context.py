@@ -19,8 +19,8 @@ from kvctl.errors import ExitCode
 from kvctl.paths import choose_cluster, cluster_names
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output
 from kvctl.terminal.progress import delayed_progress
-from kvctl.text.command_hints import NO_WILDCARDS, command_arguments
-from kvctl_node.advice import Advice, Hint, Words
+from kvctl.text.command_hints import NO_WILDCARDS
+from kvctl_node.advice import Advice, Hint, Words, command_arguments
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.shell_quoting import shell_join

@@ -8,8 +8,7 @@ from collections.abc import Sequence
 from functools import cache
 
 from kvctl.cli.error_handler import redact_url
-from kvctl.text.command_hints import command_arguments
-from kvctl_node.advice import Advice, Hint
+from kvctl_node.advice import Advice, Hint, command_arguments
 
 # This pattern is compiled on first use, because every command imports this module.
 _CODE = r"`([^`]+)`"

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 from kvctl.client.request import Pending, PendingIncrement
 from kvctl.client.results import GetResult
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import NO_RESPONSE_HINT, command_arguments
+from kvctl.text.command_hints import NO_RESPONSE_HINT
 from kvctl.text.write_waits import fast_write_advice
-from kvctl_node.advice import Advice, Hint
+from kvctl_node.advice import Advice, Hint, command_arguments
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
     ConditionFailedError,

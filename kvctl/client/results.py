@@ -10,8 +10,7 @@ from typing import Any, ClassVar, Literal, NamedTuple, NoReturn, Self
 
 from kvctl.client.expiry import latest_expiry
 from kvctl.errors import ConflictError
-from kvctl.text.command_hints import command_arguments
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.causality.causal_context import (
     CausalContext,
     Dot,

@@ -38,15 +38,6 @@ _SPAN = rf"{QUOTED}|(?P<code>{CODE_SPAN})"
 _INVOCATION = rf"{QUOTED}|(?:(?<=[`(])|(?<=[&|;] ))kvctl (?=(?P<name>[\w-]++)(?! --target ))"
 
 
-def command_arguments(
-    name: str, arguments: Sequence[str] = (), options: Sequence[str] = ()
-) -> tuple[str, ...]:
-    """Return the arguments that follow `kvctl`, using `--` if an operand starts with a dash."""
-    if any(argument.startswith("-") for argument in arguments):
-        return (*name.split(), *options, "--", *arguments)
-    return (*name.split(), *arguments, *options)
-
-
 def quote_prefixes(prefixes: Iterable[str]) -> str:
     """Return key prefixes in sorted order, quoted so that the empty prefix is visible."""
     return shell_join(*sorted(set(prefixes)))

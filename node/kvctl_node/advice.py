@@ -9,6 +9,15 @@ Words = tuple[str, ...] | list[str]
 """The arguments that follow `kvctl`. Unlike `Sequence[str]`, this type excludes a single string."""
 
 
+def command_arguments(
+    name: str, arguments: Sequence[str] = (), options: Sequence[str] = ()
+) -> tuple[str, ...]:
+    """Return the arguments that follow `kvctl`, using `--` if an operand starts with a dash."""
+    if any(argument.startswith("-") for argument in arguments):
+        return (*name.split(), *options, "--", *arguments)
+    return (*name.split(), *arguments, *options)
+
+
 def command_line(words: Sequence[str], cluster: str = "") -> str:
     """Return a shell-quoted kvctl command, with `-c CLUSTER` if `cluster` is given.
 

@@ -15,11 +15,10 @@ from kvctl.engine.capabilities import Capability
 from kvctl.schemas.data import DeletePrefixDocument
 from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.terminal.progress import Progress
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, context_for_delete, delete_keys
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:

@@ -10,10 +10,9 @@ from kvctl.engine.node_selectors import check_names
 from kvctl.schemas.data import DeleteKeysDocument
 from kvctl.terminal.output import escape_line
 from kvctl.terminal.streams import print_error
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, delete_keys
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:

@@ -35,9 +35,8 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.terminal.output import OutputFormat, escape_line
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.durations import format_duration
-from kvctl_node.advice import Advice, Hint
+from kvctl_node.advice import Advice, Hint, command_arguments
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:

@@ -27,9 +27,8 @@ from kvctl.client.observing import KeyReader, observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 _ONE_KEY_HINT = "resolve one key at a time, as with `xargs -n 1`"

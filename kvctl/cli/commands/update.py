@@ -26,8 +26,7 @@ from kvctl.errors import ExitCode, KvctlError
 from kvctl.processes.filter_job import run_filter
 from kvctl.processes.update_lock import hold_update_lock
 from kvctl.terminal.stderr_relay import StderrRelay, can_inherit_stderr
-from kvctl.text.command_hints import command_arguments
-from kvctl_node.advice import Advice, Hint
+from kvctl_node.advice import Advice, Hint, command_arguments
 from kvctl_node.errors import (
     ConditionFailedError,
     IndeterminateError,

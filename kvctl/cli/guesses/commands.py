@@ -11,9 +11,9 @@ from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.manual.catalog import find_headings, find_page, find_term
 from kvctl.manual.mechanisms import find_mechanism
-from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, command_arguments
+from kvctl.text.command_hints import CLUSTERLESS_COMMANDS
 from kvctl.text.stems import split_words
-from kvctl_node.advice import Advice, Hint
+from kvctl_node.advice import Advice, Hint, command_arguments
 from kvctl_node.config.suggestions import closest_matches, did_you_mean
 from kvctl_node.shell_quoting import shell_join
 

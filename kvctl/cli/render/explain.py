@@ -17,13 +17,12 @@ from kvctl.analysis.keys.write_clock import Dot
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import join_with_and, sort_names
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import MISSED_WRITE, describe_waits
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.protocol.admin_messages import ComparisonRow

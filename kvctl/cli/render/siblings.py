@@ -9,10 +9,9 @@ from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, Output, Table, escape_line
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.node_names import sort_names, sorted_by_name
-from kvctl_node.advice import Advice, Hint
+from kvctl_node.advice import Advice, Hint, command_arguments
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:

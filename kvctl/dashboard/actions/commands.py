@@ -58,11 +58,10 @@ from kvctl.engine.roles import (
 )
 from kvctl.engine.startup import wait_for_response
 from kvctl.health.multi_dc_quorum import MultiDcQuorum
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import ignored_quorums_note
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 

@@ -13,9 +13,9 @@ from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import condition_label, condition_style
 from kvctl.health.node_states import Condition
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import format_names
+from kvctl_node.advice import command_arguments
 
 
 class MenuItem(NamedTuple):

@@ -8,9 +8,9 @@ from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
 from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.roles import HiddenFaults, NetworkFaults
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import command_arguments
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine

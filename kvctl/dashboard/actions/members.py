@@ -17,9 +17,8 @@ from kvctl.engine import change_request as wanted
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.plan_text import describe_moves
 from kvctl.engine.roles import BackgroundWork, MembershipControl, NodeControl
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import PlanAnswer
 from kvctl_node.protocol.client_messages import FailureCause

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from kvctl.dashboard.actions.action import Action, ActionResult, OnProgress, Task
 from kvctl.engine.roles import BackgroundWork, Repair
 from kvctl.errors import KvctlError
-from kvctl.text.command_hints import command_arguments
+from kvctl_node.advice import command_arguments
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine

@@ -19,9 +19,9 @@ from kvctl.dashboard.actions.key_requests import (
     restore_siblings,
 )
 from kvctl.dashboard.model.sibling_clocks import merge_lines, newest_sibling
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import command_arguments
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:

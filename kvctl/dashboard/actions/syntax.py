@@ -13,8 +13,7 @@ from kvctl.cli.parameters import AFTER_OPTIONS, Parameter, RawValues
 from kvctl.cli.parsing import Command, selected_clusters
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.roles import Settings
-from kvctl.text.command_hints import command_arguments
-from kvctl_node.advice import command_line
+from kvctl_node.advice import command_arguments, command_line
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:

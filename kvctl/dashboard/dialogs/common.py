@@ -23,8 +23,8 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.width import cell_width, stabilize_width
+from kvctl_node.advice import command_arguments
 
 COMMAND_WIDTH = 68
 """The width of a dialog's text in cells, on a 72-column screen."""

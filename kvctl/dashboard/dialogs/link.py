@@ -22,7 +22,7 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.text.command_hints import command_arguments
+from kvctl_node.advice import command_arguments
 from kvctl_node.errors import StoreError
 
 

@@ -53,9 +53,9 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.text.command_hints import NO_WILDCARDS, command_arguments
+from kvctl.text.command_hints import NO_WILDCARDS
 from kvctl.text.plural import pluralize
-from kvctl_node.advice import Hint
+from kvctl_node.advice import Hint, command_arguments
 from kvctl_node.errors import StoreError
 
 _PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "

@@ -12,7 +12,7 @@ from random import Random
 from typing import NamedTuple
 
 from kvctl.engine.link_selectors import format_links
-from kvctl.text.command_hints import command_arguments
+from kvctl_node.advice import command_arguments
 
 BRIDGE = 0
 GROUPS_MAX = 9

@@ -40,10 +40,9 @@ from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.dashboard.widgets.sibling_panes import sibling_lines, summarize_value
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import SiblingCreated, SiblingsSettled, types_by_kind
 

@@ -15,7 +15,6 @@ from kvctl.extensions.targets.base import encode_key
 from kvctl.extensions.targets.client_adapter import THREADS_MAX, StorePending
 from kvctl.schemas.data import DefinitionDocument
 from kvctl.terminal.output import Table, escape_line
-from kvctl.text.command_hints import command_arguments
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry
 from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
@@ -23,7 +22,7 @@ from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.outage import OutageDetector
 from kvctl.transfer.writes.record_queue import RecordQueue
 from kvctl.transfer.writes.typed_records import unsupported_type
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, command_arguments
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:

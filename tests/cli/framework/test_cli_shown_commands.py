@@ -6,9 +6,9 @@ import subprocess
 import pytest
 
 from kvctl.cli.registry import COMMANDS
-from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, command_arguments, format_hint
+from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, format_hint
 from kvctl.text.wrap import wrap_text
-from kvctl_node.advice import command_line
+from kvctl_node.advice import command_arguments, command_line
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.hostile_keys import HOSTILE_KEYS, OTHER_COMMAND

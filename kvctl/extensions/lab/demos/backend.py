@@ -130,7 +130,7 @@ def find_unsupported(scenario: Scenario, mistakes: Mistakes) -> None:
                     _check_supported(engine, step)
                     check_command_line(step, scenario.constants(), will_run=True, engine=engine)
                 except UnsupportedError as error:
-                    error.advice = error.hint or _OMIT_LAB_HINT
+                    error.advice = error.advice or _OMIT_LAB_HINT
                     raise
 
 
