@@ -13,7 +13,6 @@ from kvctl.text.command_hints import as_mentions
 from kvctl_node.advice import Hint
 from kvctl_node.errors import StoreError
 
-"""The hint that refers to a message's command. It is shown only together with that command."""
 READ_ONLY = "this dashboard is read-only"
 
 

@@ -43,7 +43,7 @@ def finding_lines(findings: "Sequence[DoctorFinding]", shell: ShellCommands) -> 
         style = "bold" if finding.informational else f"bold {WARN}"
         lines.append(Text.assemble((f"{finding.subject}: ", style), shell.prose(finding.message)))
         if remedy := shell.advice(remedy):
-            lines.append(Text(f"Advice: {remedy}", "bold"))
+            lines.append(Text(f"Remedy: {remedy}", "bold"))
         lines.append(Text())
     if not findings:
         return []

@@ -44,6 +44,6 @@ def test_doctor_shows_the_remedy_and_fixes_nothing(
         await dashboard.press("4")
         assert f"n5: {LOSS.summary} (see :doctor)" in dashboard.header
         await dashboard.play((":doctor", None, "found 1 problem"))
-        await dashboard.until(lambda: "Advice: run `kvctl recover`" in dashboard.text)
+        await dashboard.until(lambda: "Remedy: run `kvctl recover`" in dashboard.text)
 
     run_dashboard(scenario, cluster, *all_up()[1:], size=(80, 24), read_only=read_only)
