@@ -16,6 +16,7 @@ from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.identity import CLUSTER_MAP
+from kvctl_node.storage.disk.sqlite_uri import sqlite_uri
 from kvctl_node.topology.cluster_map import ClusterMap
 
 
@@ -62,7 +63,7 @@ def open_read_only(home: Path) -> Iterator[sqlite3.Connection]:
     A read-only connection preserves the write-ahead log, which the node checks for corruption at
     startup.
     """
-    uri = f"{(home / DATABASE_FILE).absolute().as_uri()}?mode=ro"
+    uri = sqlite_uri(home / DATABASE_FILE, "mode=ro")
     try:
         with closing(sqlite3.connect(uri, uri=True)) as database:
             yield database

@@ -7,5 +7,6 @@
 * `leftover_wal`: detects a write-ahead log that outlived its database.
 * `first_page`: makes a readable copy of a file with a corrupt header or schema.
 * `free_space`: reports free disk space.
+* `sqlite_uri`: builds the URI that opens a file read-only.
 * `durable_file`: file and directory operations that survive a power failure.
 """

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.storage.disk.commit_marker import CommitMarker
+from kvctl_node.storage.disk.sqlite_uri import sqlite_uri
 from kvctl_node.storage.lost_found import LostFound
 
 _LAST_COMMIT = """SELECT max(sequence), (SELECT value FROM metadata WHERE name = 'clean_stop')
@@ -42,7 +43,7 @@ def _find_leftover_wal(directory: Path, marker: CommitMarker) -> Path | None:
     looks_restored = marker.was_touched and replaced_ns >= wal_status.st_mtime_ns
     if not wal_status.st_size or not looks_restored:
         return None
-    uri = f"{database.absolute().as_uri()}?immutable=1"  # This mode ignores the WAL.
+    uri = sqlite_uri(database, "immutable=1")  # This mode ignores the WAL.
     try:
         with closing(sqlite3.connect(uri, uri=True)) as connection:
             last_commit = connection.execute(_LAST_COMMIT).fetchone()

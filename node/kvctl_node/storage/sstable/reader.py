@@ -31,6 +31,7 @@ import msgspec
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import CORRUPTION_HINT, CorruptRecordError
 from kvctl_node.ports import Position, Record
+from kvctl_node.storage.disk.sqlite_uri import sqlite_uri
 from kvctl_node.storage.sstable.block import (
     Block,
     BlockHeader,
@@ -114,7 +115,7 @@ def table_file_name(table_id: int) -> str:
 
 def connect_immutable(path: Path) -> sqlite3.Connection:
     """Open a file for reading, even if it is truncated. Raises one of `CORRUPTION_ERRORS`."""
-    uri = f"{path.absolute().as_uri()}?mode=ro&immutable=1"
+    uri = sqlite_uri(path, "mode=ro&immutable=1")
     connection = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
     with ExitStack() as cleanup:
         cleanup.callback(connection.close)
