@@ -153,7 +153,15 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
 
     def partitions_of(self, name: str) -> tuple[int, ...]:
         """Return the partitions that a node replicates, sorted, or () for an unknown node."""
-        return tuple(index for index, row in enumerate(self.owners) if name in row)
+        known = self._partitions_by_name
+        if name not in known:
+            known[name] = tuple([index for index, row in enumerate(self.owners) if name in row])
+        return known[name]
+
+    @cached_property
+    def _partitions_by_name(self) -> dict[str, tuple[int, ...]]:
+        """The results of `partitions_of`, which every status query needs."""
+        return {}
 
     @cached_property
     def preference_list(self) -> Callable[[int], PreferenceList]:

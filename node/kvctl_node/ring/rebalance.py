@@ -20,8 +20,8 @@ can force a few more moves.
 """
 
 import struct
-from collections import Counter
 from collections.abc import Collection, Sequence
+from itertools import chain
 
 import mmh3
 
@@ -37,7 +37,9 @@ def rebalance(previous: Sequence[ReplicaSet], targets: ReplicaQuotas, *, n: int)
     number = {name: index for index, name in enumerate(targets.names)}
     rows = [[number[name] for name in row if name in number] for row in previous]
     quotas = list(targets.quotas)
-    held = Counter(server for row in rows for server in row)
+    held = [0] * len(quotas)
+    for server in chain.from_iterable(rows):
+        held[server] += 1
     order = sorted(
         range(len(rows)), key=lambda position: mmh3.mmh3_x64_128_digest(struct.pack(">Q", position))
     )
@@ -46,7 +48,8 @@ def rebalance(previous: Sequence[ReplicaSet], targets: ReplicaQuotas, *, n: int)
         chosen = _choose_replicas(before, quotas, held, targets, n=n, left=remaining)
         rows[partition] = [node for node in before if node in chosen]
         rows[partition] += [node for node in chosen if node not in before]
-        held.subtract(before)
+        for server in before:
+            held[server] -= 1
         for server in chosen:
             quotas[server] -= 1
     return rows
@@ -55,7 +58,7 @@ def rebalance(previous: Sequence[ReplicaSet], targets: ReplicaQuotas, *, n: int)
 def _choose_replicas(
     before: Collection[int],
     quotas: Sequence[int],
-    held: Counter[int],
+    held: Sequence[int],
     targets: ReplicaQuotas,
     *,
     n: int,
@@ -75,8 +78,8 @@ def _choose_replicas(
             return 1, 0
         return (2 if server in before or needs > 0 else 3), -needs
 
-    ranked = sorted((server for server, quota in enumerate(quotas) if quota), key=rank)
-    zone_quotas: Counter[int] = Counter()
+    ranked = sorted([server for server, quota in enumerate(quotas) if quota], key=rank)
+    zone_quotas = [0] * len(targets.bounds)
     for server, quota in enumerate(quotas):
         zone_quotas[targets.zone_of[server]] += quota
     bounds = [
@@ -84,7 +87,7 @@ def _choose_replicas(
         for zone, (low, high) in enumerate(targets.bounds)
     ]
     chosen: list[int] = []
-    taken: Counter[int] = Counter()
+    taken = [0] * len(targets.bounds)
     for limit in (0, 1):  # satisfy each zone's minimum, then fill up to its maximum
         for server in ranked:
             zone = targets.zone_of[server]

@@ -55,6 +55,8 @@ class ReplicaPlacement(msgspec.Struct, frozen=True):
         changes = []
         quorums_differ = (self.r, self.w) != (new.r, new.w)
         for partition, (before, after) in enumerate(zip(self.rows, new.rows, strict=True)):
+            if before == after and not quorums_differ:
+                continue
             incoming = tuple(name for name in after if name not in before)
             outgoing = tuple(name for name in before if name not in after)
             if incoming or outgoing or quorums_differ:
@@ -70,11 +72,12 @@ class ReplicaPlacement(msgspec.Struct, frozen=True):
         if not self.rows:
             yield "the placement has no token ranges"
             return
-        if not (1 <= self.r <= self.n and 1 <= self.w <= self.n):
+        n = self.n
+        if not (1 <= self.r <= n and 1 <= self.w <= n):
             yield "R and W must be between 1 and N"
         for row in frozenset(self.rows):
-            if len(row) != self.n or len(frozenset(row)) != self.n:
-                yield f"a token range does not have {self.n} distinct replicas"
+            if len(row) != n or len(frozenset(row)) != n:
+                yield f"a token range does not have {n} distinct replicas"
             if not members.issuperset(row):
                 yield "a token range is assigned to an ineligible node"
 
