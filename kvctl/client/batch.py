@@ -307,7 +307,9 @@ class Batch(ReadWriteBatch):
             `UnavailableError`: The versions expire, or include a counter or a set, and the
                 cluster has not enabled that feature.
         """
-        return self._submit(self._builder.restore(key, kept, context, w), on_done)
+        builder = self._builder
+        token = builder.context_token(builder.key_bytes(key), context)
+        return self._submit(builder.restore(key, kept, token, w), on_done)
 
     def restore_value(
         self,
@@ -573,6 +575,13 @@ class Batch(ReadWriteBatch):
                 self._loop.submit(successor)
         else:
             del self._last_by_key[pending.key]
+
+
+def restore_with_token(
+    batch: Batch, key: str, kept: BackupObject, token: bytes, on_done: Callable[[Pending], None]
+) -> None:
+    """Submit a `Batch.restore` whose context is the `binary_context` of a read. HOT PATH."""
+    batch._submit(batch._builder.restore(key, kept, token), on_done)
 
 
 def follow_window(batch: Batch, window: AdaptiveWindow) -> None:

@@ -162,6 +162,7 @@ class RequestBuilder:
         self._default_put_timeouts = self._plan_timeouts(timeout_s, True)
         self._default_get_timeouts = self._plan_timeouts(timeout_s, False)
         self._default_write = EncodedWrite(timeouts=self._default_put_timeouts)
+        self._default_restore = EncodedWrite(timeouts=self._default_put_timeouts, kind=_RESTORE)
         self._default_get = EncodedGet(timeouts=self._default_get_timeouts)
         # A loop usually passes the same options every time, so the latest encoding is kept.
         self._last_write: tuple[Operation, AnyOptions, EncodedWrite] = PUT, {}, self._default_write
@@ -244,18 +245,20 @@ class RequestBuilder:
         value: bytes | None,
         options: EncodedWrite,
         pending_class: type[PendingPut] = PendingPut,
+        token: bytes = b"",
     ) -> PendingPut:
-        """Build a put of a validated value, or a delete if `value` is None. HOT PATH."""
+        """Build a put of a validated value, or a delete if `value` is None. HOT PATH.
+
+        `token` is a validated causal context, for `options` that have none.
+        """
         quorum, timeouts = options.w, options.timeouts
         key = self.key_bytes(key)
         is_linearizable = self.linearizable_prefixes and self._prepare_linearizable(key)
         if quorum is None:
             quorum = 0 if is_linearizable else self._default_quorum
-        size = len(key) if value is None else len(key) + len(value)
-        token = b""
         if options.context is not None:
             token = self.context_token(key, options.context)
-            size += len(token)
+        size = len(key) + len(token) + (0 if value is None else len(value))
         request_id = self._next_id()
         started_at, ahead_s = self._monotonic(), self._clock.ahead_s
         started_ms = int((started_at + ahead_s) * 1000)
@@ -325,19 +328,14 @@ class RequestBuilder:
         return cast(WriteT, self.write(key, b"", options, kind))
 
     def restore(
-        self, key: str | bytes, kept: BackupObject, context: str, w: Quorum | None = None
+        self, key: str | bytes, kept: BackupObject, token: bytes, w: Quorum | None = None
     ) -> PendingPut:
-        """Build a put that replaces the versions covered by `context` with those from a backup."""
+        """Build a put that replaces the versions covered by `token` with those from a backup."""
         # Imported here because only a restore needs it, and `kvctl get` must start quickly.
-        from kvctl_node.causality.backup_restore import (  # noqa: PLC0415
-            count_plain_siblings,
-            encode_backup_object,
-            restored_bytes_max,
-            restored_siblings_max,
-        )
+        import kvctl_node.causality.backup_restore as backups  # noqa: PLC0415
 
-        plain = count_plain_siblings(kept)
-        plain_max = restored_siblings_max(self._limits)
+        plain = backups.count_plain_siblings(kept)
+        plain_max = backups.restored_siblings_max(self._limits)
         if plain > plain_max:
             raise TooLargeError(
                 f"the key would have {plain} siblings (the limit is {plain_max})",
@@ -347,17 +345,17 @@ class RequestBuilder:
             if value:
                 self.value_bytes(value)
         times_ms = [check_expires_ms(at_ms) for at_ms in kept.expires_ms if at_ms is not None]
-        content = encode_backup_object(kept)
-        if len(content) > (bytes_max := restored_bytes_max(self._limits)):
+        content = backups.encode_backup_object(kept)
+        if len(content) > (bytes_max := backups.restored_bytes_max(self._limits)):
             raise TooLargeError(
                 f"the record is too large: {len(content)} bytes (the limit is {bytes_max})",
                 hint=SIBLINGS_SIZE_HINT,
             )
-        expires_ms = max(times_ms) if times_ms else None
-        options = self.encode_write(PUT, {"w": w, "expires_ms": expires_ms})
-        return self.write(
-            key, content, msgspec.structs.replace(options, kind=_RESTORE, context=context)
-        )
+        options = self._default_restore
+        if times_ms or w is not None:
+            encoded = self.encode_write(PUT, {"w": w, "expires_ms": max(times_ms, default=None)})
+            options = msgspec.structs.replace(encoded, kind=_RESTORE)
+        return self.write(key, content, options, PendingPut, token)
 
     def encode_get(self, options: AnyOptions, lists: bool = False) -> EncodedGet:
         """Validate and encode the options of a get, for reuse across gets. HOT PATH."""

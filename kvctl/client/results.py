@@ -442,8 +442,10 @@ class GetResult:
         return f"GetResult({self.text!r}, {len(self._live_siblings())} versions)"
 
     def _token(self, context: CausalContext) -> str:
-        token = encode_token(encode_context(context), cluster_id=self._cluster_id, key=self.key)
-        return token_to_text(token)
+        return token_to_text(self._binary_token(context))
+
+    def _binary_token(self, context: CausalContext) -> bytes:
+        return encode_token(encode_context(context), cluster_id=self._cluster_id, key=self.key)
 
     def _conflict_error(self) -> ConflictError:
         return ConflictError(
@@ -499,6 +501,11 @@ def plain_value(result: object) -> bytes | None:
         return None
     live = result._live_siblings()
     return live[0].value if len(live) == 1 and type(live[0].tail) is int else None
+
+
+def binary_context(result: GetResult) -> bytes:
+    """Return `GetResult.context` in the form that a request carries, which needs no validation."""
+    return result._binary_token(result._decoded_object().context)
 
 
 def cover_requests(result: GetResult, context: str, requests: Container[tuple[int, int]]) -> str:

@@ -7,17 +7,19 @@ a key whose values have all expired is treated as absent from the backup.
 """
 
 import gzip
-import hashlib
+import io
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from pathlib import Path
-from typing import IO, cast
+
+import mmh3
 
 from kvctl.client import Batch, Client, GetResult, Pending
+from kvctl.client.batch import restore_with_token
 from kvctl.client.batch_protocols import OnWrite, WriteBatch
 from kvctl.client.request import PendingGet
-from kvctl.client.results import plain_value
+from kvctl.client.results import binary_context, plain_value
 from kvctl.client.scans import pages_of
 from kvctl.text.json_stream import Fragment
 from kvctl.text.plural import pluralize
@@ -40,17 +42,13 @@ from kvctl.transfer.writes.typed_records import check_fits_linearizable
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-_DIGEST_BYTES = 12
-"""The size of the key digests that track which keys a backup contains.
+_digest = mmh3.mmh3_x64_128_digest
+"""Return the 16 bytes that stand for a key in the set of a backup's keys.
 
-With a billion keys, a collision occurs in about one of 10¹⁰ backups.
+With a billion keys, a collision occurs in about one of 10²⁰ backups.
 """
 PREFETCH_KEYS = 1024
 """The number of keys by which the reads from the cluster run ahead of the writes."""
-
-
-def _digest(key: bytes) -> bytes:
-    return hashlib.blake2b(key, digest_size=_DIGEST_BYTES).digest()
 
 
 def _to_record(key: str, saved: BackupObject) -> LoadedRecord:
@@ -99,7 +97,7 @@ class _KeyRead:
         self.error: StoreError | None = None
         self.is_restored = False
         """Whether the key already matches its backup."""
-        self.context = ""
+        self.token = b""
         """The causal context of the versions to replace."""
         self._read: Pending | None = reads.get(key, on_done=self._on_done)
         self.started_at = self._read.started_at
@@ -120,7 +118,7 @@ class _KeyRead:
             return
         self.is_restored = _is_restored(current, self.saved)
         if not self.is_restored:
-            self.context = current.context
+            self.token = binary_context(current)
 
 
 class _RestoreWrite(RecordWrite):
@@ -137,7 +135,7 @@ class _RestoreWrite(RecordWrite):
         read = self._read
         if read.error is not None:
             raise read.error
-        batch.restore(self.key, read.saved, context=read.context, on_done=on_done)
+        restore_with_token(batch, self.key, read.saved, read.token, on_done)
 
     def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> None:
         saved = self._read.saved
@@ -203,10 +201,11 @@ class Restorer(Loader):
                 "keys, even newer ones, and delete those not in the backup",
             )
         with (
-            gzip.open(directory / RECORDS_FILE) as records,
+            # `GzipFile.readline` is a Python method, whereas the buffer's runs in C.
+            io.BufferedReader(gzip.open(directory / RECORDS_FILE)) as records,
             client.batch(self.in_flight, raise_errors=False) as reads,
         ):
-            lines = read_lines(cast("IO[bytes]", records))
+            lines = read_lines(records)
             self.load(client, self._prefetch(lines, reads), on_line)
         if not replace or self.tally.rejected or self.tally.indeterminate:
             return 0

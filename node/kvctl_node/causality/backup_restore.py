@@ -30,6 +30,7 @@ from kvctl_node.causality.dvvset import (
     TypedTail,
     ValueType,
     make_tail,
+    merge_objects,
 )
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.config import NODES_MAX, LimitsConfig
@@ -52,8 +53,8 @@ class BackupObject(msgspec.Struct, array_like=True, frozen=True):
 
     version: dict[NodeName, Count]
     """The vector clock, as a counter per node name."""
-    siblings: tuple[tuple[NodeName, Count, bytes | None], ...]
-    """The (node name, counter, value) of each sibling."""
+    siblings: tuple[tuple[str, Count, bytes | None], ...]
+    """The (node name, counter, value) of each sibling. The name must be one of the clock's."""
     expires_ms: tuple[ExpiresMs | None, ...] = ()
     """The expiry of each sibling, in the same order. May be empty if none of them expires."""
     types: tuple[ValueType, ...] = ()
@@ -128,6 +129,21 @@ def restore_object(
     if seen != EMPTY_CONTEXT:
         context = context.union(seen)
     return StoredObject(context, tuple(siblings))
+
+
+def merge_restored(stored: StoredObject, restored: StoredObject) -> StoredObject:
+    """Return `merge_objects(stored, restored)`. HOT PATH.
+
+    Usually the restore has read all of `stored`, and none of its own versions is known there. It
+    then supersedes everything, and is the result itself.
+    """
+    known = stored.context
+    if known.detached or not {*restored.context.vector}.issuperset(known.vector):
+        return merge_objects(stored, restored)
+    for sibling in restored.siblings:
+        if known.covers(sibling.actor, sibling.counter):
+            return merge_objects(stored, restored)
+    return restored
 
 
 def _tails(backup: BackupObject) -> Iterator[int | ExpiringBasis | TypedTail]:

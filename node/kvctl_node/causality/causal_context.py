@@ -54,6 +54,8 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
                 if counter <= highest:
                     return True
                 break
+        if not self.detached:
+            return False
         return any(name == actor and number == counter for name, number, _ in self.detached)
 
     def includes(self, other: CausalContext) -> bool:
@@ -119,7 +121,7 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
                     detached.pop()  # Same dot with an older timestamp, which sorted first.
                 detached.append((actor, counter, stamp_ms))
         return CausalContext(
-            tuple((actor, *tops[actor]) for actor in sorted(tops)), tuple(detached)
+            tuple([(actor, *tops[actor]) for actor in sorted(tops)]), tuple(detached)
         )
 
     def check_invariants(self) -> None:

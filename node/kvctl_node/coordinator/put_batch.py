@@ -286,14 +286,15 @@ class PutBatcher(NamedTuple):
         Return their versions by index.
         """
         replica = self.here.replica
-        existing = find_maybe_existing(replica, placed)
         new = [
             index
             for index, bucket in enumerate(buckets)
-            if bucket is not None
-            and index not in existing
-            and requests[index].kind in (_OVERWRITE, _BLIND)
+            if bucket is not None and requests[index].kind in (_OVERWRITE, _BLIND)
         ]
+        if not new:
+            return {}
+        existing = find_maybe_existing(replica, placed)
+        new = [index for index in new if index not in existing]
         minted = mint_new(replica, placed.at(new), [requests[index] for index in new], now.wall_ms)
         return dict(zip(new, minted, strict=True))
 

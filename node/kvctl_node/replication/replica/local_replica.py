@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from kvctl_node.causality.backup_restore import restored_bytes_max
+from kvctl_node.causality.backup_restore import merge_restored, restored_bytes_max
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.crdt import Updater
 from kvctl_node.causality.dvvset import (
@@ -333,9 +333,9 @@ class Replica:
     def _merge_restored(self, local: Record, restored: StoredObject) -> StoredObject:
         """Return the merge of a record and a backup's versions, or raise `OverloadedError`."""
         stored = decode_object(local.content)
-        merged = merge_objects(stored, restored)
+        merged = merge_restored(stored, restored)
         # A retry, or a restore that replaces every version, cannot exceed the limit.
-        if merged.siblings not in (stored.siblings, restored.siblings):
+        if merged.siblings not in (restored.siblings, stored.siblings):
             self._check_restored_size(merged)
         if len(merged.siblings) > 1:
             return drop_superseded_attempts(merged, decode_idempotency_log(local.recent).applied)

@@ -15,6 +15,7 @@ from kvctl_node.causality.backup_restore import (
     COUNT_MAX,
     BackupObject,
     encode_backup_object,
+    merge_restored,
     restore_object,
 )
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
@@ -205,3 +206,19 @@ def test_types_and_expiry_are_restored() -> None:
         encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS, allow_expiry=True
     )
     assert [(s.value, s.type, s.expires_ms) for s in restored.siblings] == [(b"-3", 1, 5)]
+
+
+@given(OPERATIONS, st.none() | OPERATIONS, st.booleans(), st.none() | OPERATIONS)
+def test_the_shortcut_equals_a_merge(before_read, after_read, is_retry, after_attempt):
+    stored = apply_operations(before_read, EMPTY_OBJECT)
+    restored = restore_backup(BackupObject({"n1": 2}, (("n1", 2, b"v"),)), seen=stored.context)
+    stored = apply_operations(after_read or [], stored)
+    if is_retry:
+        stored = apply_operations(after_attempt or [], merge_objects(stored, restored))
+    assert merge_restored(stored, restored) == merge_objects(stored, restored)
+
+
+def test_the_shortcut_revives_no_version_that_the_record_has_superseded():
+    restored = restore_backup(BackupObject({"n1": 2}, (("n1", 1, b"a"), ("n1", 2, b"b"))))
+    stored = StoredObject(restored.context, restored.siblings[1:])
+    assert merge_restored(stored, restored) == stored
