@@ -126,7 +126,7 @@ def load(
             loader = Loader(tally, in_flight=in_flight, w=w, backpressure=backpressure)
         entries = _entries(read_chunks(stream, loader.on_idle), source, reporter)
         if size is not None and not target:
-            entries = in_ring_order(entries)
+            entries = in_ring_order(entries, run.engine.config.partitions)
         with _input_progress(run, "load", stream, size) as progress, reporter.summarizing(loader):
             loader.load(client, entries, progress.advance)
     reporter.require_distinct_keys()

@@ -1,10 +1,7 @@
 """`kvctl restore`: write the records of a backup to a cluster."""
 
-import gc
 import re
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated
 
@@ -24,8 +21,6 @@ from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import InvalidRequestError
 
 _ARCHIVE_NAME = r"(?i).*\.(zip|7z|tgz|tar(\.\w+)?)"
-_GC_OBJECTS = 50_000
-"""More objects than the reads and writes in flight have, so that they trigger no collections."""
 
 
 @command("restore", needs=Capability.BACKUP, ignore_broken_pipe=True)
@@ -71,7 +66,7 @@ def restore(
     ):
         backpressure = backpressure_for(run, client)
         restorer = Restorer(client, reporter.on_rejection, backpressure)
-        with reporter.summarizing(restorer), _collecting_rarely():
+        with reporter.summarizing(restorer):
             restorer.restore(directory, replace=replace, on_line=progress.advance)
     if code := load_exit_code(restorer.tally):
         if replace:
@@ -80,17 +75,6 @@ def restore(
     made_at = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(summary.made_at_s))
     run.out.note(f"restored the backup of cluster {summary.cluster!r} taken at {made_at}")
     return ExitCode.DONE
-
-
-@contextmanager
-def _collecting_rarely() -> Iterator[None]:
-    """Raise the garbage collector's threshold, at whose default it takes a tenth of the time."""
-    thresholds = gc.get_threshold()
-    gc.set_threshold(_GC_OBJECTS)
-    try:
-        yield
-    finally:
-        gc.set_threshold(*thresholds)
 
 
 def _check_backup_path(run: Invocation, directory: Path) -> None:

@@ -1,5 +1,6 @@
 """Reporting for `load` and `restore`: rejected records, the summary and the exit code."""
 
+import gc
 import signal
 import threading
 from collections.abc import Iterator
@@ -19,6 +20,8 @@ from kvctl.transfer.writes.repeated_keys import KeyCollisions
 from kvctl_node.errors import StoreError
 
 _LONGER_TEMPLATE_HINT = "to keep every record, add a field that tells them apart to the template"
+_GC_OBJECTS = 200_000
+"""More objects than the records in flight and read ahead have, so they trigger no collections."""
 
 
 class RepeatedKeyError(KvctlError):
@@ -92,7 +95,7 @@ class LoadReporter:
         processed.
         """
         try:
-            with _draining_on_interrupt(loader):
+            with _draining_on_interrupt(loader), _collecting_rarely():
                 yield
         except KeyboardInterrupt:
             self._out.note("interrupted")
@@ -150,6 +153,17 @@ def _draining_on_interrupt(loader: Loader) -> Iterator[None]:
         yield
     finally:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@contextmanager
+def _collecting_rarely() -> Iterator[None]:
+    """Raise the garbage collector's threshold, at whose default it takes a tenth of the time."""
+    thresholds = gc.get_threshold()
+    gc.set_threshold(_GC_OBJECTS)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 def load_exit_code(tally: LoadTally) -> ExitCode:

@@ -1,16 +1,19 @@
-"""Read-ahead and sorting of input records by token.
+"""Read-ahead and sorting of input records by token range.
 
 `in_ring_order` groups records whose keys have the same replicas. The requests in flight then go to
-fewer nodes, which can process them in batches. The records of one key keep their order.
+fewer nodes, which can process them in batches. Within a token range, the keys have the order of an
+SSTable, so that consecutive overwrites find their records in the same block. The records of one key
+keep their order.
 """
 
 from collections.abc import Callable, Iterable, Iterator
+from operator import attrgetter
 
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
-from kvctl_node.ring.partitioner import hash_of
+from kvctl_node.ring.partitioner import hash_of, partition_shift
 
-SORTED_LINES = 8192
-"""The number of records sorted at a time: about eight for each of a thousand token ranges."""
+SORTED_LINES = 32_768
+"""The number of records sorted at a time: two blocks for each of a thousand token ranges."""
 BYTES_MAX = 16 * 1024 * 1024
 """The limit on the size of a group, which bounds memory use when values are large."""
 
@@ -30,14 +33,15 @@ def bounded_groups[T](
     yield group
 
 
-def in_ring_order(entries: Iterable[InputEntry]) -> Iterator[InputEntry]:
-    """Yield the entries sorted by token, a few thousand at a time."""
-    for group in bounded_groups(entries, SORTED_LINES, lambda entry: entry.size):
-        yield from sorted(group, key=_token)
+def in_ring_order(entries: Iterable[InputEntry], partitions: int) -> Iterator[InputEntry]:
+    """Yield the entries in groups, each sorted by token range and key."""
+    shift = partition_shift(partitions)
 
+    def position(entry: InputEntry) -> tuple[int, str]:
+        if not isinstance(entry.record, LoadedRecord):
+            return -1, ""  # Rejected records sort first.
+        key = entry.record.key
+        return hash_of(key.encode("utf-8", "surrogateescape"))[0] >> shift, key
 
-def _token(entry: InputEntry) -> int:
-    """Return the position of the key on the ring. Rejected records sort first."""
-    if not isinstance(entry.record, LoadedRecord):
-        return -1
-    return hash_of(entry.record.key.encode("utf-8", "surrogateescape"))[0]
+    for group in bounded_groups(entries, SORTED_LINES, attrgetter("size")):
+        yield from sorted(group, key=position)
