@@ -4,11 +4,13 @@ While a node has clients, background work does only a third as much at a time (`
 
 * A flush or a compaction runs in a thread, whose steps are already short. It pauses for twice as
   long as each step took (`storage.step_pacer`).
-* Streaming, anti-entropy and the cleanup after a rebalance run in the event loop, where a request
-  waits for the whole step in front of it. They take steps of a third of the size (`paced_size`),
-  with the same pauses and rate limits as before.
+* Streaming and anti-entropy run in the event loop, where a request waits for the whole step in
+  front of it. They take steps of a third of the size (`paced_size`), with the same pauses and rate
+  limits as before.
+* The cleanup after a rebalance starts its batches a third as often. It runs on every node at once,
+  so smaller batches would still keep all cores busy.
 
-Either way, the work takes at most three times as long, whatever the load, so no setting is needed.
+In each case, the work takes at most three times as long under any load, so no setting is needed.
 
 Source: DeCandia et al., "Dynamo", SOSP 2007, section 6.5, which adjusts the share of background
 tasks by feedback instead.

@@ -27,7 +27,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, Position, Record
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.ports.pacing import ClientActivity, paced_size
+from kvctl_node.ports.pacing import SLOWDOWN, ClientActivity
 from kvctl_node.protocol.events import CopiesBroughtHome
 from kvctl_node.protocol.repair_messages import HomeCopies, HomeHeld
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
@@ -39,6 +39,8 @@ from kvctl_node.topology.active_ring import ActiveRing
 BATCH_KEYS: Final = 256
 BATCH_BYTES_MAX: Final = 1024 * 1024
 BATCH_INTERVAL_S: Final = 0.005
+PACING_PAUSE_MAX_S: Final = 0.25
+"""The most that pacing adds to a pause. A slower batch has waited for a link, not for the CPU."""
 RETRY_DELAY_S: Final = 5.0
 """The delay before retrying records that could not be handed off because replicas were down."""
 
@@ -124,14 +126,23 @@ class StrayCleanup:
                 self._scan_next_page(self._cursor)
             if self._cursor is not None or self._candidates:
                 yield from self._hand_off_batch()
-                # Pause for as long as the batch took, which applies backpressure for busy replicas.
-                now_s = runner.now.monotonic_s
-                yield now_s + max(BATCH_INTERVAL_S, now_s - started_s)
+                yield self._next_batch_s(started_s, runner.now.monotonic_s)
             elif self._needs_rescan:
                 self._cursor, self._needs_rescan = Position(0, b""), False
                 yield started_s + RETRY_DELAY_S
             else:
                 yield math.inf
+
+    def _next_batch_s(self, started_s: float, now_s: float) -> float:
+        """Return when the next batch is due, after one that has just finished.
+
+        The pause is as long as the batch took, which applies backpressure for busy replicas. While
+        the node has clients, the whole cycle is stretched (`kvctl_node.ports.pacing`).
+        """
+        next_s = now_s + max(BATCH_INTERVAL_S, now_s - started_s)
+        if self._clients.is_active(now_s):
+            next_s += min((SLOWDOWN - 1) * (next_s - started_s), PACING_PAUSE_MAX_S)
+        return next_s
 
     # ------------------------------------------------------------ scanning
 
@@ -149,10 +160,7 @@ class StrayCleanup:
             self._cursor = None
             return
         start = max(cursor, Position(first, b""))
-        keys_max, bytes_max = BATCH_KEYS, BATCH_BYTES_MAX
-        if self._clients.is_active(self._runner.now.monotonic_s):
-            keys_max, bytes_max = paced_size(keys_max), paced_size(bytes_max)
-        page = read_page(self._storage, start, stop, keys_max=keys_max, bytes_max=bytes_max)
+        page = read_page(self._storage, start, stop, keys_max=BATCH_KEYS, bytes_max=BATCH_BYTES_MAX)
         is_queued = self._handoff.requeue_orphans(page.entries, self._runner.now)
         self._needs_rescan |= page.corrupt or not is_queued
         self._cursor = page.next or Position(stop, b"")
@@ -221,12 +229,13 @@ class StrayCleanup:
         self, keys: list[bytes], with_content: bool
     ) -> tuple[tuple[bytes, bytes, bytes, bytes], ...]:
         """Return (key, digest, content, recent) for each record that is unchanged."""
+        if not with_content:  # The digests were read in this turn.
+            return tuple([(key, self._in_flight[key].digest, b"", b"") for key in keys])
         entries = []
         for key in keys:
             record = self._read_if_unchanged(key)
             if record is not None:
-                payload = (record.content, record.recent) if with_content else (b"", b"")
-                entries.append((key, record.digest, *payload))
+                entries.append((key, record.digest, record.content, record.recent))
         return tuple(entries)
 
     def _read_if_unchanged(self, key: bytes) -> Record | None:
