@@ -23,6 +23,7 @@ from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command, validates
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.cli.target_client import connect_target
+from kvctl.client import Client
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
@@ -35,6 +36,7 @@ from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.token_sort import in_ring_order
 from kvctl_node.advice import Advice, Hint
+from kvctl_node.config.cluster import PARTITIONS_MAX
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -126,7 +128,10 @@ def load(
             loader = Loader(tally, in_flight=in_flight, w=w, backpressure=backpressure)
         entries = _entries(read_chunks(stream, loader.on_idle), source, reporter)
         if size is not None and not target:
-            entries = in_ring_order(entries, run.engine.config.partitions)
+            partitions = (
+                run.engine.config.partitions if isinstance(client, Client) else PARTITIONS_MAX
+            )
+            entries = in_ring_order(entries, partitions)
         with _input_progress(run, "load", stream, size) as progress, reporter.summarizing(loader):
             loader.load(client, entries, progress.advance)
     reporter.require_distinct_keys()
