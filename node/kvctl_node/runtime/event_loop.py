@@ -192,12 +192,13 @@ class EventLoop:
         """Run turns until every client has had time to read its response or rejection.
 
         The drain ends `DRAIN_LINGER_S` after the node was last busy, or after `DRAIN_MAX_S` in all.
-        If it has involved no clients, it ends sooner, at the first turn without input.
+        If the node has had no clients lately, it ends sooner, at the first turn without input.
         """
         drain = self._core.drain
         drain.begin()
         began_s = busy_s = self._clock.monotonic_s()
-        is_busy = has_clients = drain.poll_busy()
+        is_busy = drain.poll_busy()
+        has_clients = is_busy or self._core.clients.is_active(began_s)
         self.turn(0)  # Send the announcement without waiting for input.
         while True:
             had_input = self.turn(DRAIN_QUIET_MS)

@@ -358,3 +358,20 @@ def test_gc_scheduler_runs_only_in_turns_that_poll_timers(
         rig.loop.run(stop)
     assert trace.count("garbage") == looked_after
     assert (trace.count("begin"), trace.count("end")) == (1, 1)
+
+
+@pytest.mark.parametrize("had_clients", [False, True])
+def test_drain_lingers_for_a_client_that_is_between_two_requests(had_clients: bool) -> None:
+    clock = ManualClock()
+    rig = Rig(clock)
+    began_s = clock.at_s
+    if had_clients:
+        rig.node.clients.latest_s = began_s
+
+    def receive(timeout_ms: int) -> Arrivals:
+        clock.at_s += 0.001
+        return Arrivals()
+
+    rig.transport.receive = receive  # type: ignore[method-assign]
+    rig.loop.finish()
+    assert (clock.at_s - began_s >= DRAIN_LINGER_S) == had_clients
