@@ -216,7 +216,7 @@ def test_stopping_a_program_that_has_exited_is_inconclusive(three_nodes: Cluster
     [
         step("exec -- ./missing"),
         step("exec -- ./missing", ready="missing"),
-        step("bench --value-size 1"),
+        step("bench -w 9"),
         script("exit 2", ready="up"),
         script("sleep 300", ready="up", timeout="0.5s"),
     ],

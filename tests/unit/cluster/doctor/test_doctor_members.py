@@ -12,6 +12,7 @@ from kvctl.cluster.membership.diagnoses import membership_diagnoses
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.up_options import UpOptions
+from kvctl.text.command_hints import format_hint
 from tests.unit.cluster.membership.test_finalize import locked_state
 from tests.unit.cluster.membership.test_progress import NAMES, changes_response
 
@@ -30,7 +31,8 @@ def diagnose(tmp_path: Path) -> Diagnose:
         }
         for name in wiped.split():
             responses[name] = replace(responses[name], uuid=f"new-disk-of-{name}")
-        return list(membership_diagnoses(LockedLocalDeployment(state), responses))
+        found = membership_diagnoses(LockedLocalDeployment(state), responses)
+        return [item._replace(fix=format_hint(item.fix, "shop")) for item in found]
 
     return run
 
