@@ -7,8 +7,6 @@ While a node has clients, background work does only a third as much at a time (`
 * Streaming and anti-entropy run in the event loop, where a request waits for the whole step in
   front of it. They take steps of a third of the size (`paced_size`), with the same pauses and rate
   limits as before.
-* The cleanup after a rebalance starts its batches a third as often. It runs on every node at once,
-  so smaller batches would still keep all cores busy.
 
 In each case, the work takes at most three times as long under any load, so no setting is needed.
 

@@ -1,17 +1,15 @@
-"""Tests that streaming and cleanup give way to clients, and still finish in time."""
+"""Tests that streaming gives way to clients, and still finishes in time."""
 
 from collections import Counter
 from collections.abc import Callable
-from itertools import pairwise
 
 import pytest
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.peer_messages import ReplicaGet
-from kvctl_node.protocol.repair_messages import HomeCopies, MerkleKeys
-from kvctl_node.replication.handoff.stray_cleanup import PACING_PAUSE_MAX_S
-from tests.scenarios.repair.helpers import events, fill, non_replica_for, store, version, wipe
+from kvctl_node.protocol.repair_messages import MerkleKeys
+from tests.scenarios.repair.helpers import events, fill, wipe
 
 pytestmark = pytest.mark.slow
 
@@ -81,34 +79,3 @@ def test_a_node_without_clients_takes_small_steps_for_those_of_its_source():
     run_with_gets(cluster, lambda: events(cluster, "rebuild_finished"), "n1")
     first, *later = steps.values()
     assert (first, max(later)) == (FULL_STEP_KEYS, PACED_STEP_KEYS)
-
-
-def clean_up(via: str, latency_s: float) -> float:
-    """Give n4 several batches of strays, and return the shortest time between two of them."""
-    cluster = SimulatedCluster(4, partitions=4, latency_s=(latency_s, latency_s))
-    keys = (f"key{number}" for number in range(2 * KEYS))
-    for key in (key for key in keys if non_replica_for(cluster, key) == "n4"):
-        store(cluster, "n4", key, version(b"v"))
-    offered_s: list[float] = []
-
-    def tap(sender, receiver, message):
-        if isinstance(message, HomeCopies) and receiver == "n1" and not message.copies[0][2]:
-            offered_s.append(cluster.time_s)
-        return True
-
-    cluster.tap, cleanup = tap, cluster.node("n4").parts.stray_cleanup
-    cleanup.on_new_ring()
-    run_with_gets(cluster, lambda: cleanup.is_clean, via)
-    assert not cluster.node("n4").parts.replica.merkle.count_keys(
-        set(range(4)).difference(cluster.ring.partitions_of("n4"))
-    )
-    return min(later - earlier for earlier, later in pairwise(offered_s))
-
-
-def test_cleanup_starts_its_batches_a_third_as_often_for_clients():
-    assert clean_up("n4", 0.005) == pytest.approx(3 * clean_up("", 0.005), rel=0.1)
-
-
-def test_cleanup_on_a_slow_link_waits_only_a_little_longer():
-    expected_s = clean_up("", 0.1) + PACING_PAUSE_MAX_S
-    assert clean_up("n4", 0.1) == pytest.approx(expected_s, rel=0.1)

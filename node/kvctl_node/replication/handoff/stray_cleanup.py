@@ -27,7 +27,6 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, Position, Record
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.ports.pacing import SLOWDOWN, ClientActivity
 from kvctl_node.protocol.events import CopiesBroughtHome
 from kvctl_node.protocol.repair_messages import HomeCopies, HomeHeld
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
@@ -39,8 +38,6 @@ from kvctl_node.topology.active_ring import ActiveRing
 BATCH_KEYS: Final = 256
 BATCH_BYTES_MAX: Final = 1024 * 1024
 BATCH_INTERVAL_S: Final = 0.005
-PACING_PAUSE_MAX_S: Final = 0.25
-"""The most that pacing adds to a pause. A slower batch has waited for a link, not for the CPU."""
 RETRY_DELAY_S: Final = 5.0
 """The delay before retrying records that could not be handed off because replicas were down."""
 
@@ -68,7 +65,6 @@ class StrayCleanup:
         liveness: PeerLiveness,
         outbox: Outbox,
         timing: TimingConfig,
-        clients: ClientActivity,
     ) -> None:
         self._ring = ring
         self._replica = replica
@@ -77,7 +73,6 @@ class StrayCleanup:
         self._outbox = outbox
         self._timing = timing
         self._liveness = liveness
-        self._clients = clients
         self._candidates: dict[bytes, int] = {}
         """The partition of each key that may be a stray."""
         self._cursor: Position | None = None
@@ -126,23 +121,14 @@ class StrayCleanup:
                 self._scan_next_page(self._cursor)
             if self._cursor is not None or self._candidates:
                 yield from self._hand_off_batch()
-                yield self._next_batch_s(started_s, runner.now.monotonic_s)
+                # Pause for as long as the batch took, which applies backpressure for busy replicas.
+                now_s = runner.now.monotonic_s
+                yield now_s + max(BATCH_INTERVAL_S, now_s - started_s)
             elif self._needs_rescan:
                 self._cursor, self._needs_rescan = Position(0, b""), False
                 yield started_s + RETRY_DELAY_S
             else:
                 yield math.inf
-
-    def _next_batch_s(self, started_s: float, now_s: float) -> float:
-        """Return when the next batch is due, after one that has just finished.
-
-        The pause is as long as the batch took, which applies backpressure for busy replicas. While
-        the node has clients, the whole cycle is stretched (`kvctl_node.ports.pacing`).
-        """
-        next_s = now_s + max(BATCH_INTERVAL_S, now_s - started_s)
-        if self._clients.is_active(now_s):
-            next_s += min((SLOWDOWN - 1) * (next_s - started_s), PACING_PAUSE_MAX_S)
-        return next_s
 
     # ------------------------------------------------------------ scanning
 
