@@ -177,7 +177,8 @@ class ReplyHandler(Dispatcher):
                 )
                 self._assign(pending, now)
                 return
-        if _may_be_finished_elsewhere(pending, failed):
+        has_time = pending.has_time_to_finish(now, skew_s=self._skew_s)
+        if has_time and _may_be_finished_elsewhere(pending, failed):
             self._on_unfinished(pending, failed, now)
             return
         self._give_up(pending, rejection_error(pending, failed), now)
