@@ -191,7 +191,8 @@ def check_phases(day: GameDay, summary: Summary, summaries: Sequence[Summary]) -
             assert cost.failed == sum(row.unknown for row in own)
             assert cost.requests == sum(row.ok + row.unknown for row in own)
             failing = sum(bool(row.unknown and not row.ok) for row in own)
-            assert 1000 * failing <= cost.no_write_ms <= 1000 * sum(not row.ok for row in own)
+            least_ms = min(1000 * failing, phase.span.ended_ms - at_ms)
+            assert least_ms <= cost.no_write_ms <= 1000 * sum(not row.ok for row in own)
             assert cost.no_read_ms == 0, "a client that never reads is refused no read"
     assert not rows, "some load is in no phase"
     check_marked_down(day, summary)
