@@ -19,6 +19,7 @@ from textual.dom import DOMNode
 from textual.geometry import Region
 from textual.message import Message
 from textual.strip import Strip
+from textual.timer import Timer
 from textual.widget import Widget
 from textual.worker import WorkerFailed, get_current_worker
 
@@ -43,6 +44,16 @@ class GuardedApp(App[None]):
     def save_work(self) -> str:
         """Save what an exit would lose, and return a sentence about it, or ""."""
         return ""
+
+    # ------------------------------------------------------------ timers
+
+    async def _shutdown(self) -> None:
+        """Stop the application's timers before the widgets that they update are removed.
+
+        Textual does so when its message loop ends, but `run_test` removes the widgets first.
+        """
+        await Timer._stop_all(self._timers)
+        await super()._shutdown()
 
     # ------------------------------------------------------------ exceptions that are contained
 
