@@ -47,6 +47,16 @@ class GuardedApp(App[None]):
 
     # ------------------------------------------------------------ timers
 
+    def set_timer(self, *args: Any, **kwargs: Any) -> Timer:
+        """Start a one-shot timer that fires even if it is already overdue when its task starts.
+
+        Textual skips overdue ticks, including a timer's only one. If a stall of 8 ms made it skip
+        the timer that delays a resize, the application would ignore all later resizes too.
+        """
+        timer = super().set_timer(*args, **kwargs)
+        timer._skip = False
+        return timer
+
     async def _shutdown(self) -> None:
         """Stop the application's timers before the widgets that they update are removed.
 
