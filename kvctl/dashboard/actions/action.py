@@ -78,6 +78,8 @@ class ActionResult(NamedTuple):
     """The error that stopped the action after the changes that `message` and `undo` cover."""
     is_in_effect: Callable[[ClusterView], bool] = lambda view: True
     """Returns False if the outage or fault that `message` announces is not in the view."""
+    supersedes: Callable[[Action], bool] = lambda undo: False
+    """Returns True for the undo of an earlier change that this action has already reversed."""
 
 
 class Action(NamedTuple):

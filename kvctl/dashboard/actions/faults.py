@@ -59,10 +59,16 @@ def reveal() -> Action:
 
 
 def heal(fault_id: str) -> Action:
+    """Build the action that heals one fault, or all faults if `fault_id` is empty."""
+    words = command_arguments("heal", [fault_id] if fault_id else [])
+
+    def supersedes(undo: Action) -> bool:
+        return undo.words[: len(words)] == words  # A bare `heal` covers every `heal ID`.
+
     def perform(engine: "Engine") -> ActionResult:
         healed = NetworkFaults.of(engine).heal(fault_id)
         if not healed:
-            return ActionResult("no active faults to heal")
+            return ActionResult("no active faults to heal", supersedes=supersedes)
         members = engine.config.names
         described = "; ".join(
             f"{fault.id} {fault.kind} {format_links(fault, members)} ({format_effect(fault)})"
@@ -70,7 +76,9 @@ def heal(fault_id: str) -> Action:
         )
         message = f"healed {pluralize(len(healed), 'fault')}: {described}"
         return ActionResult(
-            message, irreversible_reason="press X to create a new partition instead"
+            message,
+            irreversible_reason="press X to create a new partition instead",
+            supersedes=supersedes,
         )
 
-    return Action(command_arguments("heal", [fault_id] if fault_id else []), perform)
+    return Action(words, perform)

@@ -36,7 +36,12 @@ class UndoStack:
         self._changes: list[Change] = []
 
     def record(self, action: Action, result: ActionResult) -> None:
-        """Add an action to the stack, unless it has changed nothing."""
+        """Drop the changes that an action has reversed, and add it if it has changed anything."""
+        self._changes = [
+            change
+            for change in self._changes
+            if change.result.undo is None or not result.supersedes(change.result.undo)
+        ]
         if result.undo is not None or result.irreversible_reason:
             self._changes.append(Change(action, result))
             del self._changes[:-UNDO_MAX]

@@ -85,6 +85,36 @@ def test_node_keys_act_show_their_command_and_can_be_undone(tmp_path: Path) -> N
     run_dashboard(scenario, *all_up(), usage_marker=usage_marker, clock=lambda: next(now_ms))
 
 
+@pytest.mark.parametrize(
+    ("keys", "fault_id", "active"), [("H", "", 1), ("H", "", 0), (":heal f1", "f1", 1)]
+)
+def test_undo_skips_a_fault_that_was_healed(keys: str, fault_id: str, active: int) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.cluster.faults = active
+        await dashboard.play(
+            (":hints hold", ("hold_hints", True), "paused hint delivery"),
+            (":link n1>n2 --drop", ("link", "n1>n2", {"drop": True}), "(fault f1)"),
+            (keys, ("heal", fault_id), "healed 1 fault" if active else "no active faults"),
+        )
+        if active:
+            await dashboard.play(("U", None, "cannot undo the last change"))
+        await dashboard.play(("U", ("hold_hints", False), "resumed hint delivery"))
+
+    run_dashboard(scenario, *all_up())
+
+
+def test_healing_one_fault_keeps_the_undo_of_another() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.play(
+            (":link n1>n2 --drop", ("link", "n1>n2", {"drop": True}), "(fault f1)"),
+            (":heal f2", ("heal", "f2"), "healed 1 fault"),
+            ("U", None, "cannot undo the last change"),
+            ("U", ("heal", "f1"), "healed 1 fault"),
+        )
+
+    run_dashboard(scenario, *all_up())
+
+
 @pytest.mark.ci
 def test_typed_commands_act_and_can_be_undone() -> None:
     async def scenario(dashboard: Dashboard) -> None:
