@@ -1,9 +1,11 @@
 """Execution of a user's steps on an application, with a check of the screen after each one."""
 
 import asyncio
+import time
 import traceback
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import chdir
+from itertools import takewhile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
@@ -32,6 +34,8 @@ from tests.dashboard.search.unsafe_commands import unsafe_commands
 BACKGROUND_WAIT_S = 0.3
 """How long a step waits for a real cluster. Slower work overlaps with the following steps."""
 STEP_LIMIT_S = 60
+SHRINK_LIMIT_S = 300
+"""How long shrinking may take. It must end well before the test's timeout."""
 _PERMANENT_WORKERS = ("keys", "feed", "traffic")
 
 Step = tuple
@@ -207,20 +211,26 @@ def replay_steps(case: Case, steps: Sequence[Step]) -> Crash | None:
 
 
 def shrink(crash: Crash) -> Crash:
-    """Return a crash with the same symptom and fewer steps.
+    """Return a crash with the same symptom and as few steps as `SHRINK_LIMIT_S` allows.
 
-    Each attempt on a real cluster starts a new one, and may fail to reproduce the crash.
+    Return `crash` itself if its steps do not reproduce it in that time, as when it depends on
+    timing. Each attempt on a real cluster starts a new one.
     """
-    smallest = crash
+    smallest, deadline_s = crash, time.monotonic() + SHRINK_LIMIT_S
+
+    def has_time(_: object = None) -> bool:
+        return time.monotonic() < deadline_s
 
     def still_crashes(steps: Sequence[Step]) -> bool:
         nonlocal smallest
-        other = replay_steps(crash.case, steps)
+        other = run_steps(crash.case, lambda _: takewhile(has_time, steps)) if has_time() else None
         if other is None or other.symptom != crash.symptom:
             return False
         smallest = other
         return True
 
+    if not still_crashes(crash.steps):
+        return crash
     # Most crashes need only the last few steps, and short attempts are the cheapest.
     length = 1
     while length < len(crash.steps) and not still_crashes(crash.steps[-length:]):
@@ -231,6 +241,11 @@ def shrink(crash: Crash) -> Crash:
 
 def check(crash: Crash | None) -> None:
     """Fail the test if there was a crash, and show the fewest steps that cause it."""
-    if crash is not None:
-        is_deterministic = crash.case.target in SIMULATED_TARGETS
-        pytest.fail(str(shrink(crash) if is_deterministic else crash), pytrace=False)
+    if crash is None:
+        return
+    if crash.case.target not in SIMULATED_TARGETS:
+        pytest.fail(str(crash), pytrace=False)
+    print(f"before shrinking: {crash}")  # pytest shows this even if shrinking is interrupted.
+    smallest = shrink(crash)
+    note = "\na replay of these steps did not reproduce the crash" if smallest is crash else ""
+    pytest.fail(f"{smallest}{note}", pytrace=False)
