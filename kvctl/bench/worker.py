@@ -26,7 +26,9 @@ from kvctl.bench.read_back import INTERRUPTED
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client.client import DEFAULT_TIMEOUT_S, Client, connect
 from kvctl.errors import ClusterUnreachableError, ExitCode, KvctlError, exit_code_of
+from kvctl.text.command_hints import NO_RESPONSE_HINT
 from kvctl.text.store_url import StoreUrl, parse_url
+from kvctl_node.advice import Referral
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
@@ -89,7 +91,8 @@ class _Reply(msgspec.Struct):
     measurement: Measurement | None = None
     exit_code: int = ExitCode.DONE
     message: str = ""
-    hint: str = ""
+    hint: str | None = ""
+    """None stands for a `Referral`."""
 
 
 class _WorkerGroup:
@@ -189,7 +192,8 @@ def _read_measurement(process: subprocess.Popen[str]) -> Measurement:
     reply = msgspec.json.decode(line, type=_Reply)
     if reply.measurement is None:
         error_type = _ERROR_TYPES.get(reply.exit_code, KvctlError)
-        raise error_type(f"a benchmark client failed: {reply.message}", hint=reply.hint)
+        hint = NO_RESPONSE_HINT if reply.hint is None else reply.hint
+        raise error_type(f"a benchmark client failed: {reply.message}", hint=hint)
     return reply.measurement
 
 
@@ -227,7 +231,8 @@ def main() -> int:
     try:
         run_worker(msgspec.json.decode(sys.stdin.readline(), type=WorkerConfig))
     except StoreError as error:
-        _print_reply(_Reply(None, exit_code_of(error), error.message, error.hint))
+        hint = None if isinstance(error.advice, Referral) else error.hint
+        _print_reply(_Reply(None, exit_code_of(error), error.message, hint))
         return 1
     return 0
 

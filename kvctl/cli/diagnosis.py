@@ -7,9 +7,8 @@ from contextlib import suppress
 
 from kvctl.engine.base import Engine
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.command_hints import NO_RESPONSE_HINT
-from kvctl_node.advice import Advice, Hint, Words
-from kvctl_node.errors import UNREACHABLE_HINT, StoreError
+from kvctl_node.advice import Advice, Hint, Referral, Words
+from kvctl_node.errors import StoreError
 
 POLL_TIMEOUT_S = 0.5
 
@@ -47,8 +46,7 @@ def _replace_referral(engine: Engine, hint: Hint) -> Hint:
     if isinstance(hint, Advice) and hint.clauses:
         first, *others = hint.clauses
         return Advice.join(_replace_referral(engine, first), *others, separator=hint.wording)
-    # A hint from another process, such as a node or a benchmark worker, arrives as text.
-    if str(hint) in (UNREACHABLE_HINT, str(NO_RESPONSE_HINT)):
+    if isinstance(hint, Referral):
         return _findings(engine) or hint
     return hint
 

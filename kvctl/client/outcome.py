@@ -74,7 +74,7 @@ def failure_error(failed: Failed, hint: Hint, *, writes: bool) -> StoreError:
 
 def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     """Return the error for a request whose last attempt was rejected with `failed`."""
-    hint: Hint = failed.hint
+    hint = failed.advice
     if failed.cause == FailureCause.TOO_MANY_SIBLINGS and b"\0" not in pending.key:
         resolve = command_arguments("resolve", [pending.key.decode()])
         hint = Advice("run {} to review and resolve the siblings, then retry", resolve)

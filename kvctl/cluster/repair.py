@@ -22,8 +22,6 @@ from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.node_names import sorted_by_name, split_list, summarize_list
-from kvctl.transfer.writes.backpressure import Backpressure
-from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.protocol.admin_messages import (
@@ -91,15 +89,6 @@ class Replicas:
                 pending_before = pending
                 responses = {**responses, **nodes.broadcast(HANDOFF, responses)}
         return hints_document(self._engine, responses, names)
-
-    # ------------------------------------------------------------------ keys
-
-    def delete_all(self) -> None:
-        """Delete every key on all of its replicas, so that no value can reappear."""
-        with self._connect() as client:
-            n = client.describe().quorum.n
-            backpressure = Backpressure(client, self._directory.load(), w=n)
-            delete_scanned(client, client.scan(r=n, keys_only=True), w=n, backpressure=backpressure)
 
     # ------------------------------------------------------------------ comparisons
 

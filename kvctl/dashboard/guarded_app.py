@@ -25,6 +25,7 @@ from textual.worker import WorkerFailed, get_current_worker
 
 from kvctl.dashboard.defects import LOG, DefectError, as_defect, contain, fails_fast
 from kvctl.dashboard.screens import Dialog
+from kvctl_node.advice import Advice
 
 _ESSENTIAL_GROUP = "essential"
 
@@ -125,7 +126,7 @@ class GuardedApp(App[None]):
         await super().run_async(**options)
         if self._fatal_cause is not None:
             defect = LOG.record(self._fatal_cause)
-            defect.hint = "; ".join(filter(None, (self.save_work(), defect.hint)))
+            defect.advice = Advice.join(self.save_work(), defect.advice)
             raise defect
 
     def run_essential_worker(self, work: Awaitable[None], *, name: str) -> None:

@@ -11,7 +11,7 @@ reach the user's own cluster, so none is displayed.
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from kvctl.engine.problems import Problem, join_clauses
+from kvctl.engine.problems import Problem
 from kvctl.text.command_hints import as_mentions, format_hint
 from kvctl.text.wrap import wrap_command
 from kvctl_node.advice import Hint, command_line
@@ -40,7 +40,7 @@ class ShellCommands(NamedTuple):
 
     def describe(self, problems: Iterable[Problem]) -> str:
         """Return one line with the problems, and with the remedies that can be followed."""
-        return join_clauses(problem.format(self.prose, self.advice) for problem in problems)
+        return "; ".join(problem.format(self.prose, self.advice) for problem in problems)
 
     def advice(self, hint: Hint) -> str:
         """Add `-c` to each command of a hint, or drop the hint if it cannot be followed."""

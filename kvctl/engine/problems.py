@@ -251,7 +251,7 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
         """
         sequel = self.kind.sequel
         rest = self._fill(sequel, advice) if isinstance(sequel, str) else advice(self.remedy or "")
-        return join_clauses((self._fill(self.kind.summary, prose), rest))
+        return str(Advice.join(self._fill(self.kind.summary, prose), rest))
 
     def __str__(self) -> str:
         return self.format(str, str)
@@ -269,11 +269,6 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
 def in_display_order(problems: Iterable[Problem]) -> tuple[Problem, ...]:
     kinds = list(ProblemKind)
     return tuple(sorted(problems, key=lambda problem: kinds.index(problem.kind)))
-
-
-def join_clauses(clauses: Iterable[object]) -> str:
-    """Join problems or other clauses into one line, omitting the empty ones."""
-    return "; ".join(filter(None, map(str, clauses)))
 
 
 def with_subject(subject: str, text: str) -> str:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.engine.problems import Problem, in_display_order, join_clauses
+from kvctl.engine.problems import Problem, in_display_order
 from kvctl.schemas.cluster import NodeDocument, StatusDocument, UnavailableKeyspace, UpDocument
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow
@@ -58,7 +58,7 @@ class NodeStatus(NodeDocument, frozen=True, kw_only=True):
     def with_problems(self, *problems: Problem, keep: bool = True) -> NodeStatus:
         """Return a copy with more problems, or with only these unless `keep` is set."""
         found = in_display_order((*self._found, *problems) if keep else problems)
-        return msgspec.structs.replace(self, _found=found, reason=join_clauses(found))
+        return msgspec.structs.replace(self, _found=found, reason="; ".join(map(str, found)))
 
 
 def responding_state(snapshot: NodeSnapshot) -> str:

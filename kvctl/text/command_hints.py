@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
-from kvctl_node.advice import Advice, Hint, cluster_arguments, command_line
+from kvctl_node.advice import Hint, Referral, cluster_arguments, command_line
 from kvctl_node.shell_quoting import shell_join
 
 STANDALONE_COMMANDS = frozenset(
@@ -43,8 +43,7 @@ def quote_prefixes(prefixes: Iterable[str]) -> str:
     return shell_join(*sorted(set(prefixes)))
 
 
-NO_RESPONSE_HINT = Advice("run {} to check the nodes, or {} to start them", ("status",), ("up",))
-"""The hint for a request without a response, which the CLI replaces with its own findings."""
+NO_RESPONSE_HINT = Referral("run {} to check the nodes, or {} to start them", ("status",), ("up",))
 
 
 def _line_for_cluster(words: Sequence[str], cluster: str | None) -> str:

@@ -86,4 +86,8 @@ class Advice:
         raise AttributeError("advice is immutable")
 
 
+class Referral(Advice):
+    """Advice that only refers the user to `status`, so a display may put its findings there."""
+
+
 Hint = str | Advice

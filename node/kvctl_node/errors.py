@@ -14,7 +14,7 @@ classification on the wire.
 import re
 from enum import IntEnum
 
-from kvctl_node.advice import Hint
+from kvctl_node.advice import Hint, Referral
 
 NOT_LINEARIZABLE = (
     "a conditional write needs a linearizable key: the replicas of any other key accept writes "
@@ -24,10 +24,9 @@ LINEARIZABLE_HINT = (
     "create a second cluster with `kvctl -c NAME up --linearizable PREFIX`, and use a key with "
     "that prefix"
 )
-UNREACHABLE_HINT = (
-    "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
+UNREACHABLE_HINT = Referral(
+    "run {} to check for down nodes and {} for network faults", ("status",), ("faults",)
 )
-"""The hint for a missed quorum, which the CLI replaces with what `kvctl status` would find."""
 
 
 class FailureKind(IntEnum):
@@ -83,10 +82,6 @@ class StoreError(Exception):
     @property
     def hint(self) -> str:
         return str(self.advice)
-
-    @hint.setter
-    def hint(self, hint: str) -> None:
-        self.advice = hint
 
 
 class UnavailableError(StoreError):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from kvctl.engine.problems import Problem, ProblemKind, join_clauses
+from kvctl.engine.problems import Problem, ProblemKind
 
 _KINDS = {
     "killed by `kvctl kill`": ProblemKind.KILLED,
@@ -39,6 +39,6 @@ class RecordedWarning(msgspec.Struct, frozen=True):
             kind = ProblemKind.CANNOT_START
         message, *clauses = [*filter(None, text.split("; "))] or [""]
         # No command can reach a recorded cluster, but another problem may follow a remedy.
-        hint = join_clauses(clause for clause in clauses if "`kvctl " not in clause)
+        hint = "; ".join(clause for clause in clauses if "`kvctl " not in clause)
         if message:
             yield Problem(kind, self.node, {"message": message, "hint": hint}, self.node_state)

@@ -5,7 +5,7 @@ from itertools import chain
 from typing import Literal, NamedTuple
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.engine.problems import Severity, join_clauses, with_subject
+from kvctl.engine.problems import Severity, with_subject
 from kvctl.health.availability import Ranges, describe_availability, predicted_keys
 from kvctl.health.caveats import fault_caveats
 from kvctl.health.links import describe_unreachable_links
@@ -97,8 +97,8 @@ def _versions(problems: Sequence[str], faults: Sequence[str], effects: Sequence[
     all_causes, worst_cause = ", ".join((*problems, *faults)), _summarize_causes(problems or faults)
     long_effects = effects[:3]
     short_effects = effects[2:] if len(effects) > 2 else effects
-    with_all_causes = [join_clauses((all_causes, effect)) for effect in long_effects]
-    with_worst_cause = [join_clauses((worst_cause, effect)) for effect in short_effects]
+    with_all_causes = ["; ".join(filter(None, (all_causes, effect))) for effect in long_effects]
+    with_worst_cause = ["; ".join(filter(None, (worst_cause, effect))) for effect in short_effects]
     return with_all_causes + with_worst_cause
 
 

@@ -56,7 +56,7 @@ def wait_for_key(
     if isinstance(outcome, ClusterUnreachableError):
         outcome = diagnose_unreachable(run.engine, outcome)
     raise WaitTimeoutError(
-        f"{message}, which may exist but cannot be read: {outcome.message}", hint=outcome.hint
+        f"{message}, which may exist but cannot be read: {outcome.message}", hint=outcome.advice
     ) from outcome
 
 

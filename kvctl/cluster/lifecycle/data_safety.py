@@ -38,7 +38,7 @@ def prepare_start(state: LockedState, names: Sequence[str]) -> None:
                 LostFound(directory.path).add_loss(name, "the data directory was missing or empty")
             except OSError as error:
                 failure = translate_os_error(error, directory.path)
-                raise NodeStartError(failure.message, failure.hint) from error
+                raise NodeStartError(failure.message, failure.advice) from error
 
 
 def _is_missing_or_empty(path: Path) -> bool:

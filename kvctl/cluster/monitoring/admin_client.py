@@ -136,4 +136,4 @@ def admin_request[Arguments, Response](
 def rejection_error(node: str, failed: Failed) -> Exception:
     """Return the error for a command that a node has rejected."""
     kind = ERROR_BY_FAILURE.get(failed.kind, InvalidRequestError)
-    return kind(f"{node} rejected the request: {failed.message}", failed.hint, cause=failed.cause)
+    return kind(f"{node} rejected the request: {failed.message}", failed.advice, cause=failed.cause)

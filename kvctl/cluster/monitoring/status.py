@@ -23,7 +23,7 @@ from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.process_registry import ClusterRun
-from kvctl.engine.problems import Problem, ProblemKind, join_clauses
+from kvctl.engine.problems import Problem, ProblemKind
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, ClusterStatus, NodeReply, NodeStatus
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.health.node_problems import storage_problems, streaming_problems, write_rejection
@@ -209,9 +209,11 @@ def rebuild_warnings(
     snapshots: Mapping[str, NodeSnapshot], config: ClusterConfig
 ) -> dict[str, str]:
     """Return what `kvctl status` says about each rebuilding node, by node name."""
-    progress = {problem.node: problem for problem in streaming_problems(snapshots, config)}
+    progress = {problem.node: [problem] for problem in streaming_problems(snapshots, config)}
     return {
-        name: join_clauses((*storage_problems(name, node, config.storage), progress.get(name, "")))
+        name: "; ".join(
+            map(str, (*storage_problems(name, node, config.storage), *progress.get(name, ())))
+        )
         for name, node in snapshots.items()
         if node.state == "rebuilding"
     }

@@ -52,7 +52,7 @@ class SurveyFeed:
             stop.set()
             thread.join(CLOSE_TIMEOUT_S)  # an open connection can log errors during exit
         if isinstance(result, StoreError):
-            raise FeedError(result.message, hint=result.hint) from result
+            raise FeedError(result.message, hint=result.advice) from result
         raise result
 
     def _poll(self, deliver: Callable[[Survey | Exception], None], stop: Event) -> None:

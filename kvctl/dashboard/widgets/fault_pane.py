@@ -23,7 +23,7 @@ from kvctl.dashboard.widgets.key_hints import clickable
 from kvctl.dashboard.widgets.node_rows import format_age, format_onset
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line, last_size
 from kvctl.engine.fault_text import format_effect, format_links
-from kvctl.engine.problems import Severity, join_clauses
+from kvctl.engine.problems import Severity
 from kvctl.text.node_names import format_names
 from kvctl_node.advice import Advice
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
@@ -85,7 +85,8 @@ def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]
             age = format_onset(outage_onset(context.view, name), context.now_ms)
             command = f":{found.verb} {name}" if found.verb else ""
             key, verb = (found.key, found.verb) if name == selected_node else (command, "")
-            reason = Text(join_clauses((found.reason, context.shell.describe(found.problems))))
+            problems = context.shell.describe(found.problems)
+            reason = Text("; ".join(filter(None, (found.reason, problems))))
             yield FaultEntry(name, age, reason, key, verb, command, ALARM)
 
 

@@ -18,8 +18,8 @@ from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.engine.problems import join_clauses
 from kvctl.text.width import cell_width, stabilize_width
+from kvctl_node.advice import Advice
 
 MESSAGE_TIMEOUT_S = 30.0
 """How long a message is shown, which is long enough to copy its command."""
@@ -110,7 +110,7 @@ class StatusBar(WrappedText):
     def prefix_message(self, text: str) -> None:
         """Put `text` in front of the current message, keeping its style, hint and command."""
         message, style, hint, command = self._current
-        message = join_clauses((text, message))
+        message = "; ".join(filter(None, (text, message)))
         self.show_message(message, style, hint, command, page_hint=self._page_hint)
 
     def set_page_key(self, key: str) -> None:
@@ -139,7 +139,7 @@ class StatusBar(WrappedText):
         """Wrap the message for the new width."""
         message, style, hint, command = self._current
         if (page := self._page_hint) and page.key != self._page_key:
-            hint = join_clauses((f"press {page.key} to {page.purpose}", hint))
+            hint = str(Advice.join(f"press {page.key} to {page.purpose}", hint))
         is_advice = style == DIM or message == _TIP  # Only an outcome has an age.
         if message and self._age_s and not is_advice:
             message += f" ({self._age_s}s ago)"

@@ -55,7 +55,7 @@ from kvctl_node.protocol.peer_messages import PeerMessage
 def expect_reply[ReplyT](reply: ClientReply, kind: type[ReplyT]) -> ReplyT:
     """Return `reply` narrowed to `kind`, or raise the matching `StoreError` if it is a failure."""
     if isinstance(reply, Failed):
-        raise failure_error(reply, reply.hint, writes=kind is PutDone)
+        raise failure_error(reply, reply.advice, writes=kind is PutDone)
     assert isinstance(reply, kind)
     return reply
 

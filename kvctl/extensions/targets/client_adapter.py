@@ -32,6 +32,7 @@ from kvctl.extensions.targets.base import (
 from kvctl.extensions.targets.connect_errors import PERMISSION_DENIED
 from kvctl.extensions.targets.registry import open_target
 from kvctl.extensions.targets.target import DEFAULT_OPTIONS, RequestOptions, Target
+from kvctl_node.advice import Advice
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import GetDone
@@ -258,7 +259,8 @@ class StoreClient:
                     yield record
             except StoreError as error:
                 if error.cause == PERMISSION_DENIED and not text:
-                    error.hint += ", or give a key prefix if the user can read only some keys"
+                    narrow = "give a key prefix if the user can read only some keys"
+                    error.advice = Advice.join(error.advice, narrow, separator=", or ")
                 raise
 
     def describe(self) -> Target:

@@ -3,12 +3,12 @@
 import re
 from collections.abc import Sequence
 
-from kvctl.text.store_url import LOGIN_HINT, StoreUrl
+from kvctl.text.store_url import StoreUrl
 from kvctl_node.errors import UnavailableError
 
 PERMISSION_HINT = "grant the permissions that `kvctl help records permissions` lists"
-PERMISSION_DENIED = -1
-"""The `cause` of an external store's denial. No `FailureCause` has this value."""
+PERMISSION_DENIED, LOGIN_REJECTED = -1, -2
+"""The `cause` of an external store's denial. No `FailureCause` has these values."""
 _CLOSED = "reset by peer|closed|broken pipe|EOF|BadStatusLine"
 _TIMED_OUT = "timeout|timed out"
 _TLS_HINTS = {
@@ -29,9 +29,9 @@ def diagnose(url: StoreUrl, errors: Sequence[UnavailableError]) -> UnavailableEr
     """Combine the errors of all servers, so that a dead one cannot hide a wrong password or CA."""
     message = "; ".join(error.message for error in errors)
     patterns = _TLS_HINTS if url.uses_tls else _PLAINTEXT_HINTS
-    hints = [error.hint for error in errors if error.hint]
-    if LOGIN_HINT in hints and url.password:
+    if url.password and any(error.cause == LOGIN_REJECTED for error in errors):
         return UnavailableError(message, "check the user name and password")
+    hints = [error.advice for error in errors if error.advice]
     hints += [
         hint.format(scheme=url.scheme)
         for pattern, hint in patterns.items()

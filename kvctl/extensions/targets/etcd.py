@@ -23,7 +23,12 @@ import msgspec
 
 from kvctl.extensions.check.guarantees import Guarantee
 from kvctl.extensions.targets.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
-from kvctl.extensions.targets.connect_errors import PERMISSION_DENIED, PERMISSION_HINT, diagnose
+from kvctl.extensions.targets.connect_errors import (
+    LOGIN_REJECTED,
+    PERMISSION_DENIED,
+    PERMISSION_HINT,
+    diagnose,
+)
 from kvctl.extensions.targets.process_faults import ExternalTarget
 from kvctl.extensions.targets.tls import tls_context
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, split_server, without_secrets
@@ -134,10 +139,10 @@ class EtcdConnection:
             pass  # The body may come from a proxy; report it verbatim.
         shown = without_secrets(message, self._password, self._token)
         summary = f"{self._server} returned HTTP {response.status}: {shown}"
-        cause = PERMISSION_DENIED if message == _DENIAL_MESSAGE else 0
+        hint, cause = _explain_rejection(message)
         if not is_rejection(code, message):
-            raise UnavailableError(summary, _rejection_hint(message), cause=cause)
-        refusal = RefusedError(summary, _rejection_hint(message), cause=cause)
+            raise UnavailableError(summary, hint, cause=cause)
+        refusal = RefusedError(summary, hint, cause=cause)
         refusal.reason = message
         raise refusal
 
@@ -145,12 +150,14 @@ class EtcdConnection:
         self._http.close()
 
 
-def _rejection_hint(message: str) -> str:
+def _explain_rejection(message: str) -> tuple[str, int]:
+    """Return the hint and the cause for one of etcd's error messages."""
     if message == _DENIAL_MESSAGE:
-        return PERMISSION_HINT
+        return PERMISSION_HINT, PERMISSION_DENIED
     if "CommonName" in message:
-        return "use a password and a client certificate without a CN, as etcd's JSON API requires"
-    return LOGIN_HINT if "auth" in message or "user name" in message else ""
+        hint = "use a password and a client certificate without a CN, as etcd's JSON API requires"
+        return hint, 0
+    return (LOGIN_HINT, LOGIN_REJECTED) if "auth" in message or "user name" in message else ("", 0)
 
 
 def _is_denial(error: UnavailableError) -> bool:

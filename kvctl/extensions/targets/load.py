@@ -22,7 +22,7 @@ from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.outage import OutageDetector
 from kvctl.transfer.writes.record_queue import RecordQueue
 from kvctl.transfer.writes.typed_records import unsupported_type
-from kvctl_node.advice import Advice, command_arguments
+from kvctl_node.advice import Advice, Hint, command_arguments
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
@@ -53,12 +53,12 @@ class _ExternalOutageDetector(OutageDetector):
     """An outage detector that also recognizes refused connections and a hung store."""
 
     symptoms = (IndeterminateError, UnavailableError)
-    hint = "check that the target store is running and has free space"
+    hint: Hint = "check that the target store is running and has free space"
 
     def on_failure(self, error: StoreError) -> None:
         super().on_failure(error)
         if error.hint and isinstance(error, self.symptoms):
-            self.hint = error.hint  # It names the cause, such as a missing permission.
+            self.hint = error.advice  # It names the cause, such as a missing permission.
 
     def is_stalled(self, failed: BatchRequest) -> bool:
         """Detect a hung store, on which each connection's queued writes would time out in turn."""

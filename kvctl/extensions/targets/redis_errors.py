@@ -14,7 +14,11 @@ from redis.exceptions import (
     TimeoutError,
 )
 
-from kvctl.extensions.targets.connect_errors import PERMISSION_DENIED, PERMISSION_HINT
+from kvctl.extensions.targets.connect_errors import (
+    LOGIN_REJECTED,
+    PERMISSION_DENIED,
+    PERMISSION_HINT,
+)
 from kvctl.text.store_url import LOGIN_HINT, StoreUrl, without_secrets
 from kvctl_node.errors import UnavailableError
 
@@ -55,8 +59,8 @@ def unavailable_error(summary: str, error: BaseException, url: StoreUrl) -> Unav
             f"{summary}: {redact(denial, url)}", PERMISSION_HINT, cause=PERMISSION_DENIED
         )
     needs_login = isinstance(error, AuthenticationError) or "Authentication required" in str(error)
-    hint = LOGIN_HINT if needs_login else ""
-    return UnavailableError(f"{summary}: {redact(error, url)}", hint=hint)
+    hint, cause = (LOGIN_HINT, LOGIN_REJECTED) if needs_login else ("", 0)
+    return UnavailableError(f"{summary}: {redact(error, url)}", hint, cause=cause)
 
 
 def redact(error: BaseException, url: StoreUrl) -> str:

@@ -173,7 +173,7 @@ def _require_cells(first: Row) -> list[str]:
     """Return the cells of a table's first row. Raise `InvalidRequestError` if it is invalid."""
     number, cells = first
     if isinstance(cells, InvalidRequestError):
-        raise InvalidRequestError(f"line {number}: {cells.message}", hint=cells.hint)
+        raise InvalidRequestError(f"line {number}: {cells.message}", hint=cells.advice)
     return cells
 
 

@@ -1,4 +1,4 @@
-"""The text of the errors that describe a missed quorum.
+"""The errors that describe a missed quorum.
 
 The messages name the unreachable nodes, because all nodes may be up while a link between them is
 cut. Every number and name comes from the quorum's tally. A request can fail before its deadline, as
@@ -8,10 +8,23 @@ soon as its quorum is out of reach, and the nodes that it did not wait for are t
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from kvctl_node.advice import Hint, Referral
 from kvctl_node.config.node_order import sort_names
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.protocol.client_messages import FailureCause
+from kvctl_node.errors import UNREACHABLE_HINT, FailureKind
+from kvctl_node.protocol.client_messages import Failed, FailureCause
+
+
+def unavailable(
+    request_id: int,
+    message: str,
+    cause: int = FailureCause.NO_QUORUM,
+    hint: Hint = UNREACHABLE_HINT,
+) -> Failed:
+    """Return the failure for a request that was not applied for lack of replicas."""
+    kind, is_referral = FailureKind.UNAVAILABLE, isinstance(hint, Referral)
+    return Failed(request_id, kind, message, str(hint), cause=cause, is_referral=is_referral)
 
 
 def describe_reachable(plan: ReplicaPlan) -> str:

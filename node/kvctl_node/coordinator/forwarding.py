@@ -15,19 +15,14 @@ import random
 from typing import Final
 
 from kvctl_node.coordinator.base import CoordinatingNode, Origin, Reply, RequestCoordinator
+from kvctl_node.coordinator.errors import unavailable
 from kvctl_node.coordinator.linearizable.key_queues import lifetime_ms
 from kvctl_node.coordinator.primary_preference import find_usable, primary_quorums
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import UNREACHABLE_HINT, FailureKind
+from kvctl_node.errors import FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.ports import Instant
-from kvctl_node.protocol.client_messages import (
-    ClientGet,
-    ClientPut,
-    ClientUpdate,
-    Failed,
-    FailureCause,
-)
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientUpdate, Failed
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
 from kvctl_node.protocol.primary_quorums import count_shortfall
 
@@ -68,9 +63,7 @@ class ForwardedRequest(RequestCoordinator):
         targets = self._first_primary() if self._is_linearizable else self._candidates(now)
         if not targets:
             message = f"{here.name} cannot reach any replica of the key"
-            self.fail(
-                FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=FailureCause.NO_QUORUM
-            )
+            self.reject(unavailable(self.origin.request_id, message))
             return
         target = self._target = self._rng.choice(targets)
         watch = self._detector.members.get(target)

@@ -18,6 +18,9 @@ Blocking read repair runs before the response instead. See `read_repair` for bot
 
 from typing import Any
 
+from msgspec.structs import replace
+
+from kvctl_node.advice import Hint
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.expiry import has_live_value, hide_expired
@@ -37,13 +40,14 @@ from kvctl_node.coordinator.errors import (
     describe_shortfall,
     find_rebuilding,
     shortfall_cause,
+    unavailable,
 )
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.read_repair import ReadRepair
 from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.recent_operations import RequestSubject
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import UNREACHABLE_HINT, FailureKind
+from kvctl_node.errors import UNREACHABLE_HINT
 from kvctl_node.ports import Instant, Record
 from kvctl_node.protocol.client_messages import ClientGet, Failed, FailureCause, GetDone, RepairMode
 from kvctl_node.protocol.peer_messages import (
@@ -228,7 +232,7 @@ class GetCoordinator(RequestCoordinator):
         else:
             quorum, wording = self._quorum, READS
             reason = ""
-        hint = UNREACHABLE_HINT
+        hint: Hint = UNREACHABLE_HINT
         if find_rebuilding(quorum, self._plan):
             hint = (
                 "rebuilding needs more replicas online; run `kvctl start NODE` for any that are "
@@ -239,7 +243,7 @@ class GetCoordinator(RequestCoordinator):
         is_authoritative = self.here.name in self._quorum.acked
         self.respond(self._failure(shortfall + reason, hint, cause, is_authoritative))
 
-    def _failure(self, shortfall: str, hint: str, cause: int, is_authoritative: bool) -> Failed:
+    def _failure(self, shortfall: str, hint: Hint, cause: int, is_authoritative: bool) -> Failed:
         """Return the reply for a missed quorum. `is_authoritative` describes the local record."""
         has_value = (
             is_authoritative
@@ -247,8 +251,8 @@ class GetCoordinator(RequestCoordinator):
             and has_live_value(self._content, self.began.wall_ms)
         )
         message = f"read quorum not met: {shortfall}"
-        kind = FailureKind.UNAVAILABLE
-        return Failed(self.origin.request_id, kind, message, hint, cause=cause, has_value=has_value)
+        failed = unavailable(self.origin.request_id, message, cause, hint)
+        return replace(failed, has_value=has_value)
 
     # ------------------------------------------------------------ read repair
 

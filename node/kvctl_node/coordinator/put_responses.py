@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from kvctl_node.advice import Advice
 from kvctl_node.causality.causal_context import fold_dot, fold_gaps, fold_version, highest_by_actor
 from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.config.node_order import sort_names
@@ -22,10 +23,11 @@ from kvctl_node.coordinator.errors import (
     describe_required,
     describe_shortfall,
     shortfall_cause,
+    unavailable,
 )
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import ERROR_BY_FAILURE, UNREACHABLE_HINT, FailureKind, StoreError
+from kvctl_node.errors import ERROR_BY_FAILURE, FailureKind, StoreError
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
     ClientPut,
@@ -141,36 +143,23 @@ def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
     """
     read_plan = plan.read_plan
     if read_plan.quorum(w).is_missed:
-        return Failed(
-            request_id,
-            FailureKind.UNAVAILABLE,
-            f"write quorum not met: {describe_reachable(read_plan)}, "
-            f"{describe_required(read_plan, 'W', w)}",
-            UNREACHABLE_HINT,
-            cause=FailureCause.NO_QUORUM,
-        )
+        shortfall = f"{describe_reachable(read_plan)}, {describe_required(read_plan, 'W', w)}"
+        return unavailable(request_id, f"write quorum not met: {shortfall}")
     short = next(group for group in plan.pending_groups if group.is_short)
     location = f" in data center {short.dc}" if short.dc else ""
-    return Failed(
+    return unavailable(
         request_id,
-        FailureKind.UNAVAILABLE,
         "write quorum not met: the key's range is moving, so the write needs a quorum of both the "
         f"old and the new replicas, and one set has only {len(short.nodes)} of {short.needed} "
         f"required replicas reachable{location}",
-        "run `kvctl node changes` to see the membership change in progress",
-        cause=FailureCause.NO_QUORUM,
+        hint=Advice("run {} to see the membership change in progress", ("node", "changes")),
     )
 
 
 def no_primary_for_delete(request_id: int, plan: ReplicaPlan) -> Failed:
     """Return the failure for a plain delete that only fallback nodes would receive."""
-    return Failed(
-        request_id,
-        FailureKind.UNAVAILABLE,
-        f"cannot delete the key without a primary replica: {describe_reachable(plan.read_plan)}",
-        UNREACHABLE_HINT,
-        cause=FailureCause.NO_QUORUM,
-    )
+    reachable = describe_reachable(plan.read_plan)
+    return unavailable(request_id, f"cannot delete the key without a primary replica: {reachable}")
 
 
 def key_not_found(request_id: int, reads: Quorum, plan: ReplicaPlan) -> Failed:
@@ -179,13 +168,10 @@ def key_not_found(request_id: int, reads: Quorum, plan: ReplicaPlan) -> Failed:
     primaries = {*read_plan.by_node.values(), *read_plan.missing}
     silent = sort_names(primaries.difference(reads.acked, reads.inconclusive))
     noun = "replica" if len(silent) == 1 else "replicas"
-    return Failed(
+    return unavailable(
         request_id,
-        FailureKind.UNAVAILABLE,
         f"cannot find the key to delete it: primary {noun} {', '.join(silent)} did not respond, "
         "and may have it",
-        UNREACHABLE_HINT,
-        cause=FailureCause.NO_QUORUM,
     )
 
 
@@ -215,8 +201,7 @@ def prior_read_failed(
         purpose = "before overwriting it"
     shortfall = describe_shortfall(reads, plan.read_plan, READS, timed_out=timed_out)
     message = f"cannot read the key {purpose}: {shortfall}"
-    cause = shortfall_cause(timed_out=timed_out)
-    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=cause)
+    return unavailable(request_id, message, shortfall_cause(timed_out=timed_out))
 
 
 def note_sufficient_w(

@@ -50,6 +50,7 @@ from itertools import chain
 
 import msgspec
 
+from kvctl_node.advice import Hint
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel, majority
 from kvctl_node.coordinator.base import (
@@ -59,6 +60,7 @@ from kvctl_node.coordinator.base import (
     RequestCoordinator,
     UnfinishedRequest,
 )
+from kvctl_node.coordinator.errors import unavailable
 from kvctl_node.coordinator.scan_digests import DIGEST_RANGES_MAX, assign_hashes, find_unmatched
 from kvctl_node.coordinator.scan_merge import client_view, group_by_key, merge_copies
 from kvctl_node.coordinator.scan_relay import (
@@ -138,7 +140,7 @@ class ScanCoordinator(RequestCoordinator):
         self._missed_strays: set[str] = set()
         """The nodes that did not respond in the extra round of a complete scan."""
         self._relay = NO_RELAY
-        self._hint = UNREACHABLE_HINT
+        self._hint: Hint = UNREACHABLE_HINT
         """The advice to give if too few replicas respond."""
 
     @property
@@ -355,8 +357,7 @@ class ScanCoordinator(RequestCoordinator):
             )
         else:
             return None
-        kind = FailureKind.UNAVAILABLE
-        return Failed(self.origin.request_id, kind, message, self._hint, cause=cause)
+        return unavailable(self.origin.request_id, message, cause, self._hint)
 
     def _find_range_to_relay(self, horizon: Position | None) -> int | None:
         """Return a range that no coordinator has served, and that unread nodes can write."""

@@ -8,6 +8,8 @@ from typing import Any, ClassVar, Final, final
 
 import msgspec
 
+from kvctl_node.advice import Hint
+from kvctl_node.errors import UNREACHABLE_HINT
 from kvctl_node.protocol.primary_quorums import PrimaryQuorum
 from kvctl_node.protocol.status import NodeSnapshot
 
@@ -434,6 +436,12 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     coordinator: str = ""
     """For a write with `silent`, the node that stored it. Retry the write once, with the next
     `attempt`, on a silent node that reaches the `primary_quorums`."""
+    is_referral: bool = False
+    """True if `hint` only advises checking the nodes and the network faults."""
+
+    @property
+    def advice(self) -> Hint:
+        return UNREACHABLE_HINT if self.is_referral else self.hint
 
 
 class FailureCause(IntEnum):

@@ -23,7 +23,7 @@ from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.health.assessment import assess
 from kvctl.health.evidence import Evidence
 from kvctl.text.command_hints import NO_RESPONSE_HINT
-from kvctl_node.advice import Advice, Hint
+from kvctl_node.advice import Advice
 from kvctl_node.errors import UNREACHABLE_HINT, UnavailableError
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientStatus, StatusDone
@@ -177,7 +177,7 @@ def test_health_waits_for_a_silent_node_only_while_its_peers_reach_it(
 @pytest.mark.parametrize(
     ("cause", "hint"),
     [
-        (cut(), UNREACHABLE_HINT),
+        (cut(), str(UNREACHABLE_HINT)),
         (kill("n1", "n2"), "n1,n2 are dead; run `kvctl start n1 n2`"),
         (cut(("n5", "n4")), "n5 cannot reach n4; run `kvctl status` for details"),
         (degrade(["n2"], delay_s=0.7), "n2 is late: n1, n3, n4, n5 measure a round trip of 1.4"),
@@ -190,10 +190,7 @@ def test_an_error_names_the_symptoms(cause: Cause, hint: str) -> None:
     assert error.hint.startswith(hint) and error.hint.endswith(", or use -r 1")
 
 
-@pytest.mark.parametrize(
-    "referral", [NO_RESPONSE_HINT, str(NO_RESPONSE_HINT)], ids=["words", "text"]
-)
-def test_an_error_without_a_response_names_the_symptoms(referral: Hint) -> None:
-    error = UnavailableError("no response", hint=referral)
+def test_an_error_without_a_response_names_the_symptoms() -> None:
+    error = UnavailableError("no response", hint=NO_RESPONSE_HINT)
     name_the_cause(noticed(kill("n1", "n2"))[0], error)
     assert "`kvctl start n1 n2`" in error.hint

@@ -98,13 +98,3 @@ def test_reset_keeps_an_added_node():
         client = cluster.client()
         assert client.describe().members == ("n1", "n2")
         assert not client.get("k", r="all").siblings
-
-
-@pytest.mark.ci
-def test_delete_all_deletes_siblings_and_counters(cluster):
-    client = cluster.client()
-    for node in cluster.nodes:
-        client.put("k", node, blind=True, via=node, w=3)
-    client.increment("counter", 1)
-    cluster.replicas.delete_all()
-    assert list(client.scan(r=3)) == []

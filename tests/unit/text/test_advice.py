@@ -25,7 +25,7 @@ def test_the_cli_selects_the_cluster_in_the_current_hint(
     error = ClusterUnreachableError("no response", ADVICE)
     report_exception(error, json=False, cluster="shop")
     assert TEXT.replace("kvctl get", "kvctl -c shop get") in capfd.readouterr().err
-    error.hint = "run `kvctl up`"
+    error.advice = "run `kvctl up`"
     report_exception(error, json=False, cluster="shop")
     assert "hint: run `kvctl -c shop up`\n" in capfd.readouterr().err
 

@@ -7,11 +7,11 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import encode_context, encode_object
 from kvctl_node.causality.register import ACTOR, Proposal, decode_proposal
 from kvctl_node.coordinator.base import CoordinatingNode
-from kvctl_node.coordinator.errors import VOTES, describe_shortfall, shortfall_cause
+from kvctl_node.coordinator.errors import VOTES, describe_shortfall, shortfall_cause, unavailable
 from kvctl_node.coordinator.put_responses import failure_kind_of
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.errors import UNREACHABLE_HINT, FailureKind, StoreError
+from kvctl_node.errors import FailureKind, StoreError
 from kvctl_node.protocol.client_messages import (
     ClientPut,
     ClientUpdate,
@@ -66,8 +66,7 @@ def no_majority(request_id: int, quorum: Quorum, plan: ReplicaPlan) -> Failed:
     """Return the failure for a round that too few replicas took part in."""
     shortfall = describe_shortfall(quorum, plan, VOTES, timed_out=not quorum.is_missed)
     message = f"no quorum for a linearizable key: {shortfall}"
-    cause = shortfall_cause(timed_out=not quorum.is_missed)
-    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=cause)
+    return unavailable(request_id, message, shortfall_cause(timed_out=not quorum.is_missed))
 
 
 def contended(request_id: int, *, busy: bool = False) -> Failed:
@@ -84,13 +83,11 @@ def contended(request_id: int, *, busy: bool = False) -> Failed:
 
 def may_not_vote(request_id: int, node: str) -> Failed:
     """Return the failure for a coordinator that has lost its right to vote."""
-    return Failed(
+    return unavailable(
         request_id,
-        FailureKind.UNAVAILABLE,
         f"{node} cannot coordinate a linearizable key until it has caught up with all the key's "
         "other replicas",
-        UNREACHABLE_HINT,
-        cause=FailureCause.NOT_SERVING,
+        FailureCause.NOT_SERVING,
     )
 
 

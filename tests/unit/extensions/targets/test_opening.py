@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.extensions.targets import registry
-from kvctl.extensions.targets.connect_errors import diagnose
+from kvctl.extensions.targets.connect_errors import LOGIN_REJECTED, diagnose
 from kvctl.extensions.targets.target import RequestOptions
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S, LOGIN_HINT, parse_url
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -76,9 +76,8 @@ def test_a_cassandra_driver_without_an_event_loop_is_reported(monkeypatch):
     ],
 )
 def test_a_dead_server_does_not_hide_the_remedy_for_another(text, reason, own_hint, remedy):
-    error = diagnose(
-        parse_url(text), [UnavailableError("refused"), UnavailableError(reason, own_hint)]
-    )
+    own = UnavailableError(reason, own_hint, cause=LOGIN_REJECTED if own_hint == LOGIN_HINT else 0)
+    error = diagnose(parse_url(text), [UnavailableError("refused"), own])
     assert error.message == f"refused; {reason}"
     assert remedy in error.hint
     assert bool(error.hint) == bool(remedy)
