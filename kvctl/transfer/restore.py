@@ -7,13 +7,12 @@ a key whose values have all expired is treated as absent from the backup.
 """
 
 import gzip
+import hashlib
 import io
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from pathlib import Path
-
-import mmh3
 
 from kvctl.client import Batch, Client, GetResult, Pending
 from kvctl.client.batch import restore_with_token
@@ -42,13 +41,16 @@ from kvctl.transfer.writes.typed_records import check_fits_linearizable
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-_digest = mmh3.mmh3_x64_128_digest
-"""Return the 16 bytes that stand for a key in the set of a backup's keys.
-
-With a billion keys, a collision occurs in about one of 10²⁰ backups.
-"""
 PREFETCH_KEYS = 1024
 """The number of keys by which the reads from the cluster run ahead of the writes."""
+
+
+def _digest(key: bytes) -> bytes:
+    """Return the bytes that stand for a key in the set of a backup's keys.
+
+    A collision would keep a key that the backup lacks, so the hash must resist crafted keys.
+    """
+    return hashlib.blake2b(key, digest_size=16).digest()
 
 
 def _to_record(key: str, saved: BackupObject) -> LoadedRecord:
