@@ -228,7 +228,7 @@ def test_without_a_majority_every_request_is_rejected(cluster: Subject, key: str
             ("put", lock, "lost", "--if-absent"),
             ("del", key),
             ("get", key),
-            ("scan", key, "--via", "n1"),  # Otherwise, the built-in store combines the sides.
+            ("scan", key, "--via", cluster.nodes[0]),  # A built-in scan would combine the sides.
         ):
             assert cluster(*command, *BRIEFLY).code == ExitCode.UNAVAILABLE, command
     assert cluster("get", key, "-r", "all").code == ExitCode.NO
