@@ -22,6 +22,7 @@ from kvctl.cluster.state.process_registry import ChangeRecord
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.config_diff import with_capacities
 from kvctl.errors import ClusterUnreachableError, ContradictionError, WaitTimeoutError
+from kvctl.text.command_hints import NO_RESPONSE_HINT
 from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -109,8 +110,7 @@ def _query_first_responsive(
         if name in responses:
             return responses[name]
     raise ClusterUnreachableError(
-        "none of the nodes that would remain in the cluster are responding",
-        hint=Advice("run {} to check the nodes, or {} to start them", ("status",), ("up",)),
+        "none of the nodes that would remain in the cluster are responding", hint=NO_RESPONSE_HINT
     )
 
 

@@ -298,7 +298,7 @@ class EtcdStore(Store):
                 raise  # The connection is still usable.
             except UnavailableError as error:
                 self._fail_over()
-                raise failure(error.message, hint=error.advice) from error
+                raise failure(error.message, error.advice, cause=error.cause) from error
             except (OSError, HTTPException) as error:
                 self._fail_over()
                 raise failure(f"the request to {server} failed: {error!r}") from error

@@ -24,6 +24,7 @@ from kvctl.health.assessment import assess
 from kvctl.health.evidence import Evidence
 from kvctl.text.command_hints import NO_RESPONSE_HINT
 from kvctl_node.advice import Advice
+from kvctl_node.coordinator.errors import unavailable
 from kvctl_node.errors import UNREACHABLE_HINT, UnavailableError
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientStatus, StatusDone
@@ -184,7 +185,7 @@ def test_health_waits_for_a_silent_node_only_while_its_peers_reach_it(
     ],
 )
 def test_an_error_names_the_symptoms(cause: Cause, hint: str) -> None:
-    advice = Advice.join(UNREACHABLE_HINT, "use -r 1", separator=", or ")
+    advice = Advice.join(unavailable(1, "no quorum").advice, "use -r 1", separator=", or ")
     error = UnavailableError("read quorum not met", hint=advice)
     name_the_cause(noticed(cause)[0], error)
     assert error.hint.startswith(hint) and error.hint.endswith(", or use -r 1")

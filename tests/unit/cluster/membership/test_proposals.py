@@ -16,6 +16,7 @@ from kvctl.errors import (
     TakenBackError,
     WaitTimeoutError,
 )
+from kvctl_node.advice import Referral
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
@@ -76,7 +77,7 @@ def test_intact_members_of_the_affected_data_center_plan_first(request_, order):
     with pytest.raises(ClusterUnreachableError, match="remain") as caught:
         plan_change(cluster, cluster.admin(), request_)
     assert [name for name, _ in cluster.sent(CHANGE)] == order
-    assert "kvctl up" in suggested(caught.value.hint)
+    assert isinstance(caught.value.advice, Referral)
 
 
 @pytest.mark.parametrize(
