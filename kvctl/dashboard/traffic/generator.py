@@ -157,15 +157,15 @@ class TrafficGenerator:
         while due and self.tally is tally and not self.is_stopping:
             key = f"{self._prefix}s{due[0]}".encode()
             update = partial(self._update_shared_key, engine, client, key, tally.nodes)
-            if self._meter.measure("put", update) is not Outcome.OK:
+            if self._meter.measure("put", update) not in (Outcome.OK, None):
                 due.rotate(-1)
                 return
             due.popleft()
 
     def _update_shared_key(
         self, engine: "Engine", client: "KeyValueClient", key: bytes, nodes: Sequence[str]
-    ) -> Outcome:
-        """Read a key through one of `nodes`, and replace the value read.
+    ) -> Outcome | None:
+        """Read a key through one of `nodes`, and replace its value. Return None if it is skipped.
 
         A replica coordinates both requests if possible, and the read has R=1. The write thus takes
         effect even if the side has only one replica, and has not detected the partition yet.
@@ -178,7 +178,7 @@ class TrafficGenerator:
             current = client.get(key, r=1, via=via)
             is_linearizable = current.revision is not None
             if len(current.siblings) > 1 or is_linearizable:
-                return Outcome.OK
+                return None
             value = f"written on side {self._side}"
             self._contexts[key] = client.put(key, value, context=current.context, via=via).context
         except IndeterminateError:

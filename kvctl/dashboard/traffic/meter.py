@@ -22,8 +22,8 @@ class TrafficMeter:
         self._sent_s: dict[int, float] = {}
         """The time at which each thread sent its request in flight."""
 
-    def measure(self, operation: str, request: Callable[[], Outcome]) -> Outcome:
-        """Send a `get` or a `put`, and count its outcome."""
+    def measure[T: Outcome | None](self, operation: str, request: Callable[[], T]) -> T:
+        """Send a `get` or a `put`, and count its outcome. None means that it was not needed."""
         thread = threading.get_ident()
         with self._lock:
             self._sent_s[thread] = time.monotonic()
@@ -31,7 +31,8 @@ class TrafficMeter:
         with self._lock:
             now_s = time.monotonic()
             latency_s = now_s - self._sent_s.pop(thread)
-            self._totals.count(outcome, is_write=operation == "put")
+            if outcome is not None:
+                self._totals.count(outcome, is_write=operation == "put")
             if outcome is Outcome.OK:
                 self._histogram.record(latency_s)
             if self._ended_s is not None:

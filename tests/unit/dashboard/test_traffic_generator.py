@@ -109,6 +109,22 @@ def test_gets_follow_a_cluster_that_allows_stale_reads(
         assert send_requests(store.engine, 2).recent["get"] == (Outcome.OK,)
 
 
+def test_a_shared_key_that_has_siblings_is_skipped_once_and_counts_as_no_write() -> None:
+    engine, client = scripted_engine(Capability.SIBLINGS, siblings=2)
+    meter = TrafficMeter()
+    traffic = TrafficGenerator(lambda: engine, meter, "t:", side="B")
+    traffic.tally = tally = Tally(("n1",))
+
+    def put(*_: object, **__: object) -> None:
+        traffic.abandon()
+        raise UnavailableError("no quorum")
+
+    client.put.side_effect = put
+    traffic.run()
+    totals = meter.snapshot()
+    assert (totals.writes, totals.failed_writes, list(tally.shared_keys_due)) == (0, 1, [])
+
+
 def test_a_shared_key_out_of_reach_is_retried_now_and_then_and_its_failures_count() -> None:
     engine, meter = MagicMock(capabilities={Capability.SIBLINGS}), TrafficMeter()
     traffic = TrafficGenerator(lambda: engine, meter, "t:", side="B")
