@@ -397,6 +397,15 @@ def test_up_does_not_change_the_settings_of_running_nodes(
 
 
 @pytest.mark.ci
+def test_a_paused_cluster_is_not_called_stopped(cluster: LocalCluster, run: Command) -> None:
+    run("pause", "--all")
+    error = run("get", "k", "-o", "json").error
+    run("resume", "--all")
+    assert "not running" not in error["message"]
+    assert "kvctl resume n1 n2" in error["hint"]
+
+
+@pytest.mark.ci
 def test_a_killed_timer_is_reported_until_its_action_is_done(
     cluster: LocalCluster, run: Command
 ) -> None:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.extensions.cassandra.local.node_log import is_serving
-from kvctl.extensions.cassandra.local.processes import active_nodes
+from kvctl.extensions.cassandra.local.processes import active_nodes, node_processes
 from kvctl.extensions.cassandra.local.requirements import check_driver
 from kvctl.extensions.cassandra.local.tokens import (
     Replication,
@@ -30,13 +30,14 @@ def serving_nodes(cluster: LocalCluster) -> list[str]:
     """Return the nodes that accept clients. Raises `ClusterUnreachableError` if there are none."""
     running = active_nodes(cluster.directory)
     names = [name for name in cluster.config.names if name in running and is_serving(cluster, name)]
-    if not names:
-        state = "has no node that accepts clients" if running else "is not running"
-        raise ClusterUnreachableError(
-            f"cluster {cluster.directory.name!r} {state}",
-            hint=Advice("run {} to start it", ("up",)),
-        )
-    return names
+    if names:
+        return names
+    processes = node_processes(cluster.directory)
+    state = "has no node that accepts clients" if running or processes else "is not running"
+    hint = Advice("run {} to start it", ("up",))
+    if paused := [name for name in cluster.config.names if name in processes.keys() - running]:
+        hint = Advice("run {} to resume the paused nodes", ("resume", *paused))
+    raise ClusterUnreachableError(f"cluster {cluster.directory.name!r} {state}", hint=hint)
 
 
 def cluster_url(cluster: LocalCluster, names: list[str] | None = None) -> str:
