@@ -30,7 +30,8 @@ def test_failed_read_says_whether_the_coordinator_has_a_value(dead, state):
     request = cluster.request("get", key)
     failed = cluster.ask(request)
     assert (failed.kind, failed.cause) == (FailureKind.UNAVAILABLE, FailureCause.NO_QUORUM)
-    assert failed.hint and failed.has_value == (state == "stored")
+    assert failed.has_value == (state == "stored")
+    assert failed.is_referral or "rebuilding" in failed.hint
 
 
 def test_fallback_node_does_not_offer_its_value_for_a_stale_read():

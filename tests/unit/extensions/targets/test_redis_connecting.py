@@ -8,7 +8,7 @@ from redis import Connection
 from redis import exceptions as failures
 
 from kvctl.extensions.targets import redis_clients
-from kvctl.extensions.targets.connect_errors import PERMISSION_HINT
+from kvctl.extensions.targets.connect_errors import LOGIN_REJECTED, PERMISSION_HINT
 from kvctl.extensions.targets.redis_errors import find_cause, unavailable_error
 from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
@@ -77,7 +77,7 @@ def test_an_error_names_the_server_and_a_remedy_but_not_the_password(
     assert caught.value.message.startswith("b:2 ")
     assert summary in caught.value.message
     assert caught.value.message.endswith("not ...")
-    assert caught.value.hint == hint
+    assert (caught.value.hint, caught.value.cause == LOGIN_REJECTED) == (hint, hint == LOGIN_HINT)
     assert "s3" not in f"{error} {error.__cause__}"
 
 
