@@ -11,6 +11,7 @@ from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.worker import WorkerConfig, run_workers
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.errors import ClusterUnreachableError
+from kvctl_node.advice import Referral
 from tests.cli.cli_run import Command
 from tests.support.waiting import DEADLINE_S
 
@@ -113,3 +114,14 @@ def test_the_error_of_a_client_process_is_reported(
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
     with pytest.raises(ClusterUnreachableError, match="absent"):
         run_workers([WorkerConfig(WorkloadOptions(), cluster="absent")])
+
+
+@pytest.mark.ci
+def test_the_error_of_a_client_process_keeps_its_referral(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(nodes=1) as stopped:
+        stopped.stop()
+        monkeypatch.setenv("KVCTL_HOME", str(stopped.home))
+        config = WorkerConfig(WorkloadOptions(in_flight=1), cluster=stopped.name, timeout_s=0.2)
+        with pytest.raises(ClusterUnreachableError) as caught:
+            run_workers([config])
+    assert isinstance(caught.value.advice, Referral)

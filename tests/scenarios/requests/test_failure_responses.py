@@ -30,7 +30,7 @@ def test_failed_read_says_whether_the_coordinator_has_a_value(dead, state):
     request = cluster.request("get", key)
     failed = cluster.ask(request)
     assert (failed.kind, failed.cause) == (FailureKind.UNAVAILABLE, FailureCause.NO_QUORUM)
-    assert failed.has_value == (state == "stored")
+    assert failed.hint and failed.has_value == (state == "stored")
     assert failed.is_referral or "rebuilding" in failed.hint
 
 

@@ -77,6 +77,7 @@ def test_intact_members_of_the_affected_data_center_plan_first(request_, order):
     with pytest.raises(ClusterUnreachableError, match="remain") as caught:
         plan_change(cluster, cluster.admin(), request_)
     assert [name for name, _ in cluster.sent(CHANGE)] == order
+    assert "kvctl up" in suggested(caught.value.hint)
     assert isinstance(caught.value.advice, Referral)
 
 

@@ -236,6 +236,13 @@ def test_a_target_without_a_usable_server_reports_all_of_them(cluster, response,
     assert remedy in caught.value.hint
 
 
+def test_a_proxy_that_rejects_the_login_does_not_ask_for_the_given_password(cluster):
+    cluster.scripted["maintenance/status"] = [(401, b"authorization required")] * 3
+    with pytest.raises(UnavailableError) as caught:
+        etcd.EtcdTarget(parse_url(f"etcd://ann:s3cret@{SERVERS}"))
+    assert caught.value.hint == "check the user name and password"
+
+
 def test_an_ordinary_user_can_connect_but_not_monitor(cluster):
     cluster.scripted["maintenance/status"] = [DENIED] * 4 + [TIMED_OUT]
     target = open_target()
