@@ -118,7 +118,7 @@ of `config` that access files for the server and the CLI, such as `config/loader
 import those. Tests enforce this.
 """
 
-VERSION = __version__ = "0.23.0"
+VERSION = __version__ = "0.24.0"
 
 
 def is_later(version: str) -> bool:
