@@ -6,14 +6,16 @@ composition and its rendering. An exception that still reaches Textual, such as 
 or from an essential worker, makes `run` raise `DefectError` once the terminal has been restored.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from functools import partial
+from inspect import isawaitable
 from io import StringIO
-from typing import Any
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 from rich.console import Console, RenderableType
 from rich.segment import Segment
-from textual._callback import invoke
 from textual.app import App, ComposeResult
 from textual.dom import DOMNode
 from textual.geometry import Region
@@ -27,6 +29,9 @@ from kvctl.dashboard.defects import LOG, DefectError, as_defect, contain, fails_
 from kvctl.dashboard.screens import Dialog
 from kvctl_node.advice import Advice
 
+if TYPE_CHECKING:
+    from textual.pilot import Pilot
+
 _ESSENTIAL_GROUP = "essential"
 
 
@@ -36,6 +41,7 @@ class GuardedApp(App[None]):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self._fatal_cause: BaseException | None = None
+        self._started_timers = WeakSet[Timer]()
         self._guard_handlers(self)
 
     def show_defect(self, defect: DefectError) -> None:
@@ -56,15 +62,23 @@ class GuardedApp(App[None]):
         """
         timer = super().set_timer(*args, **kwargs)
         timer._skip = False
+        self._started_timers.add(timer)
         return timer
 
-    async def _shutdown(self) -> None:
-        """Stop the application's timers before the widgets that they update are removed.
+    def set_interval(self, *args: Any, **kwargs: Any) -> Timer:
+        timer = super().set_interval(*args, **kwargs)
+        self._started_timers.add(timer)
+        return timer
 
-        Textual does so when its message loop ends, but `run_test` removes the widgets first.
-        """
-        await Timer._stop_all(self._timers)
-        await super()._shutdown()
+    @asynccontextmanager
+    async def run_test(self, **options: Any) -> "AsyncIterator[Pilot[None]]":
+        """Stop the timers before the widgets that they update are removed, as a real exit does."""
+        async with super().run_test(**options) as pilot:
+            try:
+                yield pilot
+            finally:
+                for timer in self._started_timers:
+                    timer.stop()
 
     # ------------------------------------------------------------ exceptions that are contained
 
@@ -88,7 +102,8 @@ class GuardedApp(App[None]):
 
         async def call_guarded(callback: Callable[..., object]) -> None:
             with contain(self._report):
-                await invoke(callback)
+                if isawaitable(result := callback()):
+                    await result
 
         def call_next_guarded(callback: Callable[..., object], *args: Any, **kwargs: Any) -> None:
             call_next(call_guarded, partial(callback, *args, **kwargs))

@@ -31,7 +31,7 @@ class MainScreen(Screen[None]):
 
     def __init__(self, size: Size) -> None:
         classes = (_size_class(size.width, WIDTHS), _size_class(size.height, HEIGHTS))
-        super().__init__(id="_default", classes=" ".join(classes))
+        super().__init__(classes=" ".join(classes))
 
 
 class Palette(CommandPalette):

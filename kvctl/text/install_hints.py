@@ -13,12 +13,12 @@ from pathlib import Path
 from kvctl_node.shell_quoting import shell_join
 
 EXTRAS = {
-    "web": ("textual-serve>=1.1.3,<2",),
+    "web": ("textual-serve>=1.1.3,<1.2",),
     "http": ("aiohttp>=3.14.5,<4",),
     "lua": ("lupa>=2.9,<3",),
     "report": ("jinja2>=3.1,<4", "matplotlib>=3.11,<4", "numpy>=2.6,<3"),
     "simulate": ("fakeredis>=2.42,<2.43", "lupa>=2.9,<3", "redis>=5,<9"),
-    "targets": ("cassandra-driver>=3.30,<4", "redis>=6,<9"),
+    "targets": ("cassandra-driver>=3.30,<3.31", "redis>=6,<9"),
 }
 """The requirements of the extras that enable features. A test compares them with pyproject.toml."""
 

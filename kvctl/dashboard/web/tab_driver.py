@@ -48,7 +48,7 @@ class TabDriver(WebDriver):
         vars(web_driver)["XTermParser"] = BrowserInputParser
         super().run_input_thread()
         if not self.exit_event.is_set():
-            self._app.post_message(ExitApp())
+            self.send_message(ExitApp())
 
     def close(self) -> None:
         """Wait briefly for the remaining output, which tells the page that the session is over."""

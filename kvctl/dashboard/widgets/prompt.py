@@ -56,7 +56,7 @@ class TextField(Input):
         self.receive_script: Callable[[str], None] | None = None
         """The receiver of pasted commands, if this field holds a command."""
 
-    def _on_paste(self, event: Paste) -> None:
+    def on_paste(self, event: Paste) -> None:
         """Replace the handler of `Input`, which would silently keep only the first line."""
         event.stop()
         event.prevent_default()

@@ -63,7 +63,7 @@ class ValueArea(TextArea):
             self._substitutes[character], self._originals[code] = chr(code), character
         return self._substitutes[character]
 
-    async def _on_paste(self, event: Paste) -> None:
+    def on_paste(self, event: Paste) -> None:
         event.text = pasted_text(event)  # Textual calls the base class's handler next.
 
     def edit(self, edit: Edit) -> EditResult:

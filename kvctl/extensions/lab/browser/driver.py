@@ -1,5 +1,6 @@
 """A Textual driver for a terminal that is reached through function calls, without threads."""
 
+import asyncio
 from collections.abc import Callable
 from typing import Any
 
@@ -24,13 +25,15 @@ class PageDriver(Driver):
     def __init__(self, app: App[Any], draw: Callable[[str], None], size: Size) -> None:
         super().__init__(app, size=size)
         self._draw = draw
+        self._terminal_size = size
         self._parser = BrowserInputParser()
         self._output: list[str] = []
         self._accepts_input = False
 
     def write(self, data: str) -> None:
         if not self._output:
-            self._loop.call_soon(self.flush)  # Textual flushes frames, but not other output.
+            # Textual flushes frames, but not other output.
+            asyncio.get_running_loop().call_soon(self.flush)
         self._output.append(data)
 
     def flush(self) -> None:
@@ -41,7 +44,7 @@ class PageDriver(Driver):
     def start_application_mode(self) -> None:
         self._accepts_input = True
         self.write(f"{_MODES}h{_HIDE_CURSOR}{_DISABLE_LINE_WRAP}")
-        self.resize(self._app.size)
+        self.resize(self._terminal_size)
 
     def disable_input(self) -> None:
         self._accepts_input = False
@@ -53,7 +56,7 @@ class PageDriver(Driver):
 
     def resize(self, size: Size) -> None:
         """Report the terminal's new size to the application."""
-        self._size = size
+        self._terminal_size = size
         self.process_message(Resize(size, size))
 
     def feed(self, data: str) -> None:
@@ -62,7 +65,7 @@ class PageDriver(Driver):
             return
         for event in self._parser.feed(data):
             self.process_message(event)
-        self._loop.call_later(2 * ESCAPE_DELAY, self._end_unknown_sequence)
+        asyncio.get_running_loop().call_later(2 * ESCAPE_DELAY, self._end_unknown_sequence)
 
     def _end_unknown_sequence(self) -> None:
         for event in self._parser.tick():
