@@ -82,6 +82,12 @@ class Advice:
     def __str__(self) -> str:
         return self.format(command_line, str)
 
+    def __eq__(self, other: object) -> bool:
+        return type(other) is type(self) and vars(other) == vars(self)
+
+    def __hash__(self) -> int:
+        return hash((self.wording, self.commands, self.clauses))  # A fact may be unhashable.
+
     def __setattr__(self, name: str, value: object) -> NoReturn:
         raise AttributeError("advice is immutable")
 

@@ -81,6 +81,15 @@ def test_advice_that_is_added_twice_is_displayed_once() -> None:
     assert str(Advice.join(Advice.join("wait", ADVICE), ADVICE)) == f"wait; {TEXT}"
 
 
+def test_equal_advice_is_displayed_once() -> None:
+    def start(node: str, waiting: list[str]) -> Advice:
+        return Advice("run {} for {waiting}", ("start", node), waiting=waiting)
+
+    distinct = [start("n1", ["a"]), start("n2", ["a"]), start("n1", ["b"])]
+    joined = Advice.join(*distinct, start("n1", ["a"]), start("n2", ["a"]))
+    assert str(joined) == "; ".join(map(str, distinct))
+
+
 def test_a_nested_list_keeps_its_own_separator() -> None:
     either = Advice.join(Advice("run {}", ("up",)), "wait", separator=", or ")
     assert format_hint(Advice.join("n1 is down", either), None) == "n1 is down; wait"
