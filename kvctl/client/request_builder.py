@@ -439,7 +439,6 @@ class RequestBuilder:
             keys_only=bool(keys_only),
             conflicts_only=bool(conflicts_only),
             partial=partial,
-            with_expiry=True,
             complete=bool(complete),
             stop_partition=stop_partition,
             digests=digests,

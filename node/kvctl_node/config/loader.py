@@ -6,7 +6,7 @@ from typing import IO, Any, NamedTuple
 
 import msgspec
 
-from kvctl_node.config import ClusterConfig, TimingConfig
+from kvctl_node.config import ClusterConfig
 from kvctl_node.config.dc_defaults import ExplicitSettings, apply_dc_defaults
 from kvctl_node.config.forced_removals import REMOVALS_FILE, ForcedRemoval, Removals
 from kvctl_node.config.parsing import (
@@ -134,14 +134,8 @@ def read_config(stream: IO[bytes], source: str, *, needs_nodes: bool = True) -> 
 
 
 def encode_config(config: ClusterConfig) -> bytes:
-    """Encode a configuration as JSON that `load_config` can read.
-
-    Clients read this file and reject unknown settings, so `gossip_fanout` appears only if set.
-    """
-    document = msgspec.to_builtins(config)
-    if config.timing.gossip_fanout == TimingConfig().gossip_fanout:
-        del document["timing"]["gossip_fanout"]
-    return msgspec.json.format(msgspec.json.encode(document), indent=2)
+    """Encode a configuration as JSON that `load_config` can read."""
+    return msgspec.json.format(msgspec.json.encode(config), indent=2)
 
 
 def read_removals(cluster_directory: Path) -> Removals:

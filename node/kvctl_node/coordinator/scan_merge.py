@@ -65,7 +65,7 @@ def client_view(content: bytes, request: ClientScan, now_ms: int) -> bytes:
     if request.conflicts_only and len(visible.versions) < 2:
         return b""
     if request.keys_only:
-        visible = _without_values(visible, with_expiry=request.with_expiry)
+        visible = _without_values(visible)
     return content if visible is stored else encode_object(visible)
 
 
@@ -77,16 +77,14 @@ def _is_plain_value(stored: StoredObject) -> bool:
     return only.value is not None and type(only.tail) is int and only.actor != REGISTER_ACTOR
 
 
-def _without_values(stored: StoredObject, *, with_expiry: bool) -> StoredObject:
+def _without_values(stored: StoredObject) -> StoredObject:
     siblings = tuple(
         Sibling(
             sibling.actor,
             sibling.counter,
             None if sibling.value is None else b"",
             *sibling.request,
-            tail=sibling.tail
-            if sibling.type
-            else make_tail(0, sibling.expires_ms if with_expiry else None),
+            tail=sibling.tail if sibling.type else make_tail(0, sibling.expires_ms),
         )
         for sibling in stored.siblings
     )

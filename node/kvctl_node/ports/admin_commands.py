@@ -14,7 +14,7 @@ import msgspec
 from kvctl_node.errors import FailureKind, InvalidRequestError, StoreError, UnavailableError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import AdminCommand
-from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed, FailureCause
+from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
 
 
 class _Registration(msgspec.Struct, frozen=True):
@@ -51,7 +51,6 @@ class AdminCommands:
                 FailureKind.INVALID,
                 f"unknown admin command {request.command!r}",
                 f"use one of: {known}",
-                cause=FailureCause.UNKNOWN_COMMAND,
             )
         try:
             arguments = _parse_arguments(registered.command, request.arguments)

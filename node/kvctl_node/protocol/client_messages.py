@@ -196,9 +196,6 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     With `partial`, a range without a read quorum is reported in the reply instead of failing the
     page.
 
-    With `with_expiry`, the versions in a `keys_only` page keep their expiry. It is optional
-    because a client without expiry support cannot decode them.
-
     With `complete`, the page fails unless it covers every acknowledged write, including those that
     only fallback nodes or another data center hold.
     """
@@ -213,7 +210,8 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     keys_only: bool = False
     conflicts_only: bool = False
     partial: bool = False
-    with_expiry: bool = False
+    reserved: bool = True
+    """Ignored."""
     complete: bool = False
     stop_partition: int = 0
     """A token range before which the page may end, or 0 for none. This is only a hint, which keeps
@@ -365,12 +363,10 @@ class Description(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=36
     """Maps each node name to its client endpoint."""
     centers: dict[str, str] = {}
     """Maps each node name to its data center. Empty in a single-data-center cluster."""
-    expiry: bool = True
-    """Always true: the node accepts `ClientExpiringPut`."""
+    reserved_1: bool = True
     linearizable: tuple[bytes, ...] = ()
     """The prefixes of the linearizable keys."""
-    data_types: bool = True
-    """Always true: the node accepts `ClientUpdate`, and backups of counters and sets."""
+    reserved_2: bool = True
     change: bytes = b""
     """During a membership change, the topology in the nodes' internal encoding, from which
     `kvctl where` learns which ranges are moving. A client does not need it to route requests."""
@@ -453,8 +449,6 @@ class FailureCause(IntEnum):
     """The page would succeed with `ClientScan.partial`."""
     SCAN_INCOMPLETE = 2
     """The page would succeed without `ClientScan.complete`."""
-    UNKNOWN_COMMAND = 3
-    """The node's release does not have the admin command."""
     NO_QUORUM = 4
     """Too few replicas were available."""
     REPLICA_TIMEOUT = 5

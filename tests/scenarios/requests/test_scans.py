@@ -147,13 +147,12 @@ def test_small_pages_list_every_key_while_a_replica_is_paused():
     assert sorted(scan_all(cluster, "n2", limit=1)) == LIVE
 
 
-def test_keys_only_page_has_the_expiry_only_on_request(cluster):
+def test_keys_only_page_keeps_the_expiry(cluster):
     expires_ms = cluster.now.wall_ms + 60_000
     cluster.put("n1", "k", "v", expires_ms=expires_ms)
-    for with_expiry, expected in ((True, expires_ms), (False, None)):
-        page = cluster.scan("n2", keys_only=True, with_expiry=with_expiry)
-        [version] = decode_object(page.entries[0][1]).siblings
-        assert (version.value, version.expires_ms) == (b"", expected)
+    page = cluster.scan("n2", keys_only=True)
+    [version] = decode_object(page.entries[0][1]).siblings
+    assert (version.value, version.expires_ms) == (b"", expires_ms)
 
 
 def test_keys_only_scan_merges_the_replicas_without_moving_values(cluster):

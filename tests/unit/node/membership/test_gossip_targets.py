@@ -5,15 +5,12 @@ from collections import Counter
 from itertools import combinations
 
 import pytest
-from msgspec.structs import replace
 
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.config import ClusterConfig, NodeSpec, TimingConfig
-from kvctl_node.config.loader import encode_config, load_config
 from kvctl_node.errors import ConfigError
 from kvctl_node.membership.gossip_targets import PROBES_PER_ROUND, ProbeOrder, choose_gossip_targets
 from kvctl_node.protocol.peer_messages import GossipDigest
-from tests.unit.node.runtime.runtime_fixtures import make_config
 
 
 @pytest.mark.parametrize(("fanout", "count"), [(1, 1), (2, 2), (3, 3), (9, 3)])
@@ -72,13 +69,3 @@ def test_every_peer_is_probed_once_per_cycle() -> None:
         order.set_peers(peers)
         for _ in range(3):
             assert sorted(peer for _ in range(rounds) for peer in order.take()) == sorted(peers)
-
-
-@pytest.mark.parametrize("fanout", [1, 3])
-def test_the_fanout_is_stored_only_if_it_is_set(fanout, tmp_path):
-    """An application may read the file with a release that rejects this setting."""
-    config = replace(make_config(("n1",)), timing=TimingConfig(gossip_fanout=fanout))
-    path = tmp_path / "cluster.json"
-    path.write_bytes(encode_config(config))
-    assert load_config(path) == config
-    assert ("gossip_fanout" in path.read_text()) == (fanout != 1)
