@@ -11,7 +11,7 @@ derives wall-clock time from it with an offset.
 The offset also follows forward steps of the system's wall clock, which is how a laptop's sleep or a
 virtual machine's pause appears to a process. It ignores backward steps, and so frozen clocks too.
 Being ahead is the safer error: nodes reject a write that is ahead by more than the skew bound, but
-accept one that is behind by up to its timeout, and its TTL is then too short.
+accept one that is behind by up to its timeout, unless it has a TTL (`ClientPut.checks_ttl`).
 """
 
 import time

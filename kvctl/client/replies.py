@@ -8,7 +8,7 @@ from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
 from kvctl.client.outcome import is_retryable, rejection_error
 from kvctl.client.read_window import SMALL_BYTES
-from kvctl.client.request import Pending, PendingGet, PendingPage
+from kvctl.client.request import Pending, PendingGet, PendingPage, PendingTime
 from kvctl.client.topology_refresh import RefreshLoop
 from kvctl_node.errors import FailureKind, ProtocolError
 from kvctl_node.protocol.client_messages import (
@@ -151,6 +151,13 @@ class ReplyHandler(Dispatcher):
             pending.allow_forwarding()
             self._assign(pending, now)
             return
+        if failed.wall_ms and isinstance(pending, PendingTime):
+            pending.reply = failed
+            self._finish(pending, now)
+            return
+        if failed.cause == FailureCause.STALE_TTL and pending.ttl_ms is not None:
+            self._on_stale_ttl(pending, failed, now)
+            return
         if failed.wall_ms and self._correct_clock_skew(pending, failed.wall_ms):
             self._assign(pending, now)
             return
@@ -244,6 +251,16 @@ class ReplyHandler(Dispatcher):
             connection.unsent.append(pending)
         else:
             self._fail(pending, rejection_error(pending, failed), now)
+
+    def _on_stale_ttl(self, pending: Pending, failed: Failed, now: float) -> None:
+        """Resend a put to the same node, with a TTL that counts from the cluster time."""
+        # The rejection may have been delayed too, so it can only show that the clock is behind.
+        if failed.wall_ms > self.clock.wall_s() * 1000 and self.clock.synchronize(failed.wall_ms):
+            self._update_queued_timestamps()
+        if pending.confirm_ttl(failed.wall_ms, now, skew_ms=int(self._skew_s * 1000)):
+            self._assign(pending, now, self.router.current_connection(pending))
+        else:
+            self._give_up(pending, rejection_error(pending, failed), now)
 
     def _correct_clock_skew(self, pending: Pending, wall_ms: int) -> bool:
         """Synchronize the clock with a node, and return whether the request can be retried.

@@ -304,6 +304,21 @@ class Pending(msgspec.Struct, eq=False):
             expires_ms = request.started_ms + self.ttl_ms
             self.request = msgspec.structs.replace(request, expires_ms=expires_ms)
 
+    def confirm_ttl(self, wall_ms: int, now: float, *, skew_ms: int) -> bool:
+        """Prepare to resend a put whose TTL was stale at the cluster time `wall_ms`.
+
+        The TTL restarts now, unless the expiry is frozen. Return False if a frozen expiry is too
+        early, because it comes from a clock that was behind.
+        """
+        request, age_ms = self.request, int((now - self.started_at) * 1000)
+        assert isinstance(request, ClientPut) and request.expires_ms and self.ttl_ms
+        if not request.attempt:
+            self.ttl_ms += age_ms
+        elif request.expires_ms < wall_ms - age_ms + self.ttl_ms - skew_ms:
+            return False
+        self.request = msgspec.structs.replace(request, checks_ttl=False)
+        return True
+
     def follow_clock(self, clock: ClientClock) -> None:
         """Update the timestamps if the clock has moved. Call this only between attempts.
 
@@ -520,6 +535,16 @@ class PendingHealthCheck(Pending):
     """A health check of a silent node, for which a rejection is the expected response."""
 
     answer: ClassVar[tuple[type[ClientReply], ...]] = (Failed,)
+
+
+class PendingTime(Pending):
+    """A request for the cluster time: an expired read, which any serving node rejects with it."""
+
+    def result(self) -> int:
+        """Block until a node has responded, and return its cluster time in Unix milliseconds."""
+        reply = self.wait_for_reply()
+        assert isinstance(reply, Failed)
+        return reply.wall_ms
 
 
 class PendingRead(PendingHealthCheck):

@@ -576,10 +576,13 @@ def _add_expiry(pending: PendingPut, expiry: Expiry, started_ms: int) -> None:
     expires_ms = expiry.ms
     if expiry.is_relative:
         pending.ttl_ms, expires_ms = expiry.ms, started_ms + expiry.ms
-    *leading, may_redirect, needs_primaries = msgspec.structs.astuple(pending.request)
+    *leading, may_redirect, needs_primaries, _ = msgspec.structs.astuple(pending.request)
     fields: tuple[Any, ...] = (*leading, expires_ms)
     pending.request = ClientExpiringPut(
-        *fields, may_redirect=may_redirect, needs_primaries=needs_primaries
+        *fields,
+        may_redirect=may_redirect,
+        needs_primaries=needs_primaries,
+        checks_ttl=expiry.is_relative,
     )
 
 

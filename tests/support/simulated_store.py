@@ -49,7 +49,7 @@ class SimulatedStore:
         return SimulatedCluster(config=CONFIG)
 
     @cached_property
-    def _driver(self) -> Driver:
+    def driver(self) -> Driver:
         return Driver(self.nodes, seed=0)
 
     @cached_property
@@ -58,14 +58,14 @@ class SimulatedStore:
         return self.connect()
 
     def connect(self, **options: object) -> Client:
-        return self._driver.client("user", **options)
+        return self.driver.client("user", **options)
 
     def admin_client(self, *_: object, **__: object) -> AdminClient:
-        return SimulatedDeployment(self._driver).admin()
+        return SimulatedDeployment(self.driver).admin()
 
     def wall(self) -> float:
         """Return the simulated Unix time in seconds."""
-        return self._driver.wall()
+        return self.driver.wall()
 
     def stop(self, *names: str) -> None:
         """Kill nodes, and wait until the others consider them down."""

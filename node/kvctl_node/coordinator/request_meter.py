@@ -68,7 +68,8 @@ def counted_operation(request: ClientGet | ClientPut | ClientScan) -> str:
 def _is_redirect(failed: Failed) -> bool:
     """Return whether a response only tells the client how to resend its request."""
     is_for_another_node = failed.redirect or failed.kind == FailureKind.NOT_OWNER
-    return is_for_another_node or failed.busy or failed.size_bytes > 0 or bool(failed.relay)
+    is_for_this_node = failed.busy or failed.cause == FailureCause.STALE_TTL
+    return is_for_another_node or is_for_this_node or failed.size_bytes > 0 or bool(failed.relay)
 
 
 @dataclass(slots=True)

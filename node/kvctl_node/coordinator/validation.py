@@ -58,7 +58,7 @@ class RequestValidator:
                 return _too_large(request, "value", len(request.value), bytes_max)
             if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:
                 return _client_clock_ahead(request, now)
-            if type(request) is not ClientPut and (failed := self._check_extensions(request)):
+            if type(request) is not ClientPut and (failed := self._check_extensions(request, now)):
                 return failed
         else:
             letter, requested = "R", request.r
@@ -118,7 +118,7 @@ class RequestValidator:
             "omit the option",
         )
 
-    def _check_extensions(self, request: ClientPut) -> Failed | None:
+    def _check_extensions(self, request: ClientPut, now: Instant) -> Failed | None:
         """Check the condition, the data type and the expiry of a put that may have them."""
         if isinstance(request, ClientUpdate) and (failed := self._check_update(request)):
             return failed
@@ -136,6 +136,9 @@ class RequestValidator:
                 request,
                 f"the expiry must be between 1 and {EXPIRES_MS_MAX}, not {request.expires_ms}",
             )
+        is_old = now.wall_ms - request.started_ms > self._here.timing.clock_skew_ms
+        if request.checks_ttl and is_old and now.wall_ms <= request.deadline_ms:
+            return _stale_ttl(request, now)
         return None
 
     def _check_update(self, request: ClientUpdate) -> Failed | None:
@@ -198,6 +201,21 @@ def _client_clock_ahead(request: ClientPut, now: Instant) -> Failed:
         "correct the clock on the client machine",
         now.wall_ms,
         cause=FailureCause.CLOCK_SKEW,
+    )
+
+
+def _stale_ttl(request: ClientPut, now: Instant) -> Failed:
+    """Return the failure for a put whose TTL began too long ago.
+
+    Either the client's clock is behind or the put was delayed, and only the client can tell which.
+    """
+    return Failed(
+        request.id,
+        FailureKind.UNAVAILABLE,
+        f"the TTL began {now.wall_ms - request.started_ms} ms ago in cluster time",
+        "retry the request",
+        now.wall_ms,
+        cause=FailureCause.STALE_TTL,
     )
 
 

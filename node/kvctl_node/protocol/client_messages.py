@@ -67,7 +67,7 @@ class RepairMode(IntEnum):
 
 
 class _Redirectable(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """The last fields of every get and put.
+    """The fields that follow the positional ones in every get and put.
 
     msgspec places keyword-only fields after those of any subclass, which is where the protocol
     has them.
@@ -81,7 +81,15 @@ class _Redirectable(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     for `Failed.reachable`."""
 
 
-class ClientPut(_Redirectable, array_like=True, frozen=True, gc=False, tag=1):
+class _PutFlags(_Redirectable, frozen=True, gc=False, kw_only=True):
+    """The last fields of every put."""
+
+    checks_ttl: bool = False
+    """Whether `expires_ms` is a TTL added to the client's clock. The node then rejects the put
+    with cause 16 if `started_ms` is more than `timing.clock_skew_ms` in the past."""
+
+
+class ClientPut(_PutFlags, array_like=True, frozen=True, gc=False, tag=1):
     """Write `value` to `key`. A nil value deletes the key by writing a tombstone."""
 
     id: int
@@ -473,6 +481,9 @@ class FailureCause(IntEnum):
     """The node is between two topologies, so the admin command may succeed if it is repeated."""
     SILENT_PEER = 15
     """A membership change needs a node that is connected, but does not respond."""
+    STALE_TTL = 16
+    """A put with `checks_ttl` was delayed, or the client's clock is behind. Resend it without that
+    flag, and with a TTL that counts from `wall_ms` or later."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

@@ -243,8 +243,9 @@ def test_resumed_node_is_not_late():
     "message", [ClientGet, ClientPut, ClientExpiringPut, ClientConditionalPut, ClientUpdate]
 )
 def test_redirect_flags_follow_every_released_field(message):
-    last_fields = [field.name for field in msgspec.structs.fields(message)[-2:]]
-    assert last_fields == ["may_redirect", "needs_primaries"]
+    fields = [field.name for field in msgspec.structs.fields(message)]
+    later = [] if message is ClientGet else ["checks_ttl"]
+    assert fields[fields.index("may_redirect") + 1 :] == ["needs_primaries", *later]
 
 
 def test_large_cluster_ignores_the_round_trips_of_its_start_up():
