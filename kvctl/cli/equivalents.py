@@ -252,6 +252,17 @@ _OPTION_NAMES = (
         "use `--key-template 'PREFIX{key}'` to add a prefix to each key",
     ),
     Equivalent(["run --dry-run"], "use `--check` to find the file's mistakes without running it"),
+    Equivalent(
+        [
+            "node rm -y",
+            "node rm --yes",
+            "node replace -y",
+            "node replace --yes",
+            "wipe -y",
+            "wipe --yes",
+        ],
+        "omit it; kvctl asks for confirmation only if data may be lost",
+    ),
     Equivalent(["get --all"], "run `kvctl scan` to list all keys"),
     Equivalent(
         ["kill -9", "kill -s", "kill --signal"],

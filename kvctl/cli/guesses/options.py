@@ -30,6 +30,8 @@ _MAIN_OPTIONS_MAX = 6
 _MINOR_WEIGHT = 0.75
 """The weight of a global option or a choice, relative to the command's own options."""
 _NEGATIONS = ("no-", "ignore-")
+_DESTRUCTIVE = frozenset({"--force", "--lost", "--purge", "--replace"})
+"""The options that accept the loss of data, which a single letter is too little evidence for."""
 
 
 def hint_for_option(
@@ -153,7 +155,7 @@ def _respellings(typed: str, parameters: Sequence[Parameter], words: Sequence[st
 
 def _hint_for_letter(letter: str, parameters: Sequence[Parameter]) -> str:
     """Suggest what a short option means in other tools, or else the options with its initial."""
-    options = [param for param in parameters if param.flags]
+    options = [param for param in parameters if param.flags and str(param) not in _DESTRUCTIVE]
     for word in SHORT_OPTION_WORDS.get(letter, "").split():
         if named := [match for match in search_options(word, options) if match.is_by_name]:
             return _suggest_matches(named)

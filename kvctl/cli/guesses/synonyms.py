@@ -150,13 +150,12 @@ OPTION_SYNONYMS = {
     "web": "browser http serve",
     "plan": "dry preview",
     "dry": "preview plan simulate",
-    "force": "yes",
     "file": "input path from",
     "dir": "directory path to file out",
     "lost": "dead",
     "fix": "repair",
     "pick": "keep choose winner version",
-    "replace": "overwrite force",
+    "replace": "overwrite",
     "delimiter": "separator sep",
     "step": "interactive slow",
     "check": "validate lint",
@@ -166,7 +165,7 @@ OPTION_SYNONYMS = {
 SHORT_OPTION_WORDS = {
     "-a": "all",
     "-d": "duration",
-    "-f": "follow file force",
+    "-f": "follow file",
     "-n": "count limit",
     "-p": "port",
     "-r": "prefix quorum",
@@ -174,6 +173,5 @@ SHORT_OPTION_WORDS = {
     "-v": "verbose",
     "-V": "version",
     "-w": "watch quorum",
-    "-y": "force",
 }
 """What a letter usually stands for in other tools, most likely meaning first."""
