@@ -22,9 +22,10 @@ from kvctl.errors import ContradictionError
 from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.node_names import join_with_and
 from kvctl_node.advice import Advice, Hint
-from kvctl_node.config import AutoscaleConfig, ClusterConfig, QuorumConfig
+from kvctl_node.config import AutoscaleConfig, ClusterConfig, QuorumConfig, StorageConfig
 from kvctl_node.config.fixed_settings import second_cluster_hint
 from kvctl_node.config.parsing import is_integer
+from kvctl_node.config.sections import default_durability
 from kvctl_node.errors import InvalidRequestError
 
 DURABILITY = "storage.durability"
@@ -75,6 +76,7 @@ CHANGEABLE = {
 EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": DURABILITY}
 """The full names of the settings that `kvctl config explain` can vary, by command-line name."""
 _GENERATED_FIELDS = ("cluster_id", "former_clusters", "made_at", "ports_chosen")
+_IDENTITY_FIELDS = ("name", "members_changed", *_GENERATED_FIELDS)
 
 SET_LIVE_HINT = Advice("run {} to change it without a restart", ("config", "set", "NAME=VALUE"))
 SET_AT_START_HINT = Advice(
@@ -121,17 +123,16 @@ class ConfigDifference(NamedTuple):
     def to_error(self, cluster: str, *, why: str = "") -> ContradictionError:
         """Return an error that names the field and both values, and includes the hint."""
         return ContradictionError(
-            f"the configuration file sets {self.field} to {_format_value(self.requested)}, "
+            f"the configuration file sets {self.field} to {format_setting(self.requested)}, "
             "but cluster "
-            f"{cluster!r} has {_format_value(self.actual)}{why}",
+            f"{cluster!r} has {format_setting(self.actual)}{why}",
             hint=self.hint,
         )
 
 
 def fixed_setting_hint(field: str, value: object) -> Hint:
     """Return the hint for an attempt to change a setting that is fixed at creation."""
-    is_identity = field in ("name", "members_changed", *_GENERATED_FIELDS)
-    if is_identity or field.startswith(("nodes.", "replicas.")):
+    if field in _IDENTITY_FIELDS or field.startswith(("nodes.", "replicas.")):
         return IMMUTABLE_HINT  # A file with only this line would be rejected.
     if field == "linearizable":
         return PREFIXES_HINT
@@ -140,7 +141,7 @@ def fixed_setting_hint(field: str, value: object) -> Hint:
     return f"this setting is fixed at creation, so {second_cluster_hint(field, literal)}"
 
 
-def _format_value(value: object) -> str:
+def format_setting(value: object) -> str:
     if isinstance(value, tuple):
         value = quote_prefixes(value)
     return "none" if value in (None, "") else str(value)
@@ -280,6 +281,20 @@ def _differences(
 def setting_values(config: ClusterConfig) -> dict[str, Any]:
     """Return the value of every setting by its full name."""
     return dict(_flatten(msgspec.to_builtins(config)))
+
+
+def customized_settings(config: ClusterConfig) -> dict[str, tuple[Any, Any]]:
+    """Return the value and the default of each setting that differs from its default.
+
+    This excludes the nodes, the quorum, the replication factors and the cluster's identity.
+    """
+    base = ClusterConfig((), storage=StorageConfig(default_durability()))
+    defaults, values = setting_values(with_quorum(base, config.quorum)), setting_values(config)
+    return {
+        name: (values[name], default)
+        for name, default in defaults.items()
+        if values[name] != default and name not in _IDENTITY_FIELDS
+    }
 
 
 def setting_names(document: Mapping[str, Any]) -> frozenset[str]:

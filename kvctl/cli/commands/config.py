@@ -22,6 +22,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH, complete_settings, read_config_file, split_settings
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command, prechecks
+from kvctl.cli.render.config_summary import show_config_summary
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
@@ -140,10 +141,16 @@ def _check_as_up_would(run: Invocation, file: ConfigFile) -> ClusterConfig:
 def show(run: Invocation) -> None:
     """Show the cluster's configuration, including ports.
 
+    The table omits the settings that have their default values. The other formats list them all.
+
     Examples:
       kvctl config show
+      kvctl config show -o plain    list every setting
       kvctl config show -o json | jq .quorum
     """
+    if _is_builtin(run) and run.out.format is OutputFormat.TABLE:
+        show_config_summary(run)
+        return
     values = Settings.of(run.engine).settings()
     rows = [(name, _format_value(run, value)) for name, value in values.items()]
     document = run.engine.config if _is_builtin(run) else ServerSettingsDocument(dict(values))
@@ -171,7 +178,7 @@ def get(
     names: Annotated[
         Names,
         "NAME",
-        "Setting names as listed by `kvctl config show`, or short names such as r and w.",
+        "Setting names as listed by `kvctl config show -o plain`, or short names such as r and w.",
         _complete_setting_names,
     ],
 ) -> None:
@@ -222,7 +229,7 @@ def _unknown_setting_error(name: str, known: Sequence[str]) -> InvalidRequestErr
     default_hint = (
         listing
         if len(known) <= _HINT_SETTINGS_MAX
-        else Advice("run {} to list the settings", ("config", "show"))
+        else Advice("run {} to list the settings", ("config", "show", "-o", "plain"))
     )
     hint = equivalent_hint(f"{name}=") or did_you_mean(name, known) or default_hint
     return InvalidRequestError(f"unknown setting {name!r}", hint=hint)

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from kvctl.cluster.config.explain import explain, may_miss_earlier_writes
 from kvctl.cluster.engine import BuiltinEngine
+from kvctl.engine.config_diff import with_setting
 from kvctl.paths import cluster_directory
 from kvctl.schemas.settings import QuorumChange
 from kvctl.text.write_waits import MISSED_WRITE, WRITE_RULES
@@ -226,6 +227,20 @@ def test_show_prints_the_configuration_the_cluster_uses(kvctl: Command) -> None:
     document = kvctl("config", "show", "-o", "json").document
     assert document["quorum"] == {"n": 3, "r": 2, "w": 2, "mode": "sloppy"}
     assert "nodes.n1.client_port\t7001" in kvctl("config", "show").text.splitlines()
+
+
+def test_show_begins_with_the_quorum_and_the_customized_settings(kvctl: Command) -> None:
+    directory = make_cluster(quorum=QuorumConfig(3, 1, 3, "strict"))
+    config = with_setting(directory.load(), "storage.durability", "fsync")
+    directory.save(config)
+    first, _, heading, *nodes = kvctl("config", "show", "-o", "table").text.splitlines()
+    assert first == "The quorum is N=3 R=1 W=3 strict, and all other settings have their defaults."
+    assert heading.split()[:3] == ["NODE", "CAPACITY", "HOST"]
+    assert nodes[0].split()[:4] == ["n1", "1", "127.0.0.1", "7001"]
+    directory.save(with_setting(config, "timing.gossip_fanout", 3))
+    first, _, row, *_ = kvctl("config", "show", "-o", "table").text.splitlines()
+    assert first.endswith("and 1 other setting is customized.")
+    assert row.split() == ["timing.gossip_fanout", "3", "1"]
 
 
 def test_an_exported_file_is_valid_but_cannot_create_another_cluster(kvctl: Command) -> None:
