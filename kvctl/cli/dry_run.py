@@ -4,7 +4,7 @@ It uses the same calculation as the dashboard's dialogs, which takes the state o
 active faults into account.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -13,28 +13,49 @@ from kvctl.cli.context import Invocation
 from kvctl.client.client import fetch_description
 from kvctl.client.replies import REJECTIONS_MAX
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
+from kvctl.engine.node_selectors import select_nodes
+from kvctl.engine.reports import DEAD, STOPPED, UP, ClusterStatus
 from kvctl.health.availability import (
     cluster_outlook,
     describe_exclusions,
     describe_side,
     format_share,
-    uses_r_and_w,
+    predicted_keys,
 )
-from kvctl.health.quorum_costs import compare_quorums, depends_on_coordinator
-from kvctl.health.quorum_summary import describe_quorum
-from kvctl.health.request_model import RequestModel
+from kvctl.health.quorum_costs import QUORUM_LABELS, compare_quorums, depends_on_coordinator
 from kvctl.health.status_report import assess_status
-from kvctl.schemas.faults import ClusterOutlook, StaleCause
+from kvctl.processes.supervisor import not_running_error
+from kvctl.schemas.faults import ClusterOutlook, QuorumOutlook, StaleCause
 from kvctl.terminal.output import Columns, OutputFormat, Table
-from kvctl.text.write_waits import describe_waits
+from kvctl.text.node_names import format_names, join_with_and
+from kvctl_node.advice import Advice
+from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import Link, LinkFault
 
-_STALE_READS: dict[StaleCause | None, str] = {
-    None: "no",
-    "no_overlap": "possible: R+W <= N",
-    "local_level": "possible: in another DC",
-    "fallback_nodes": "possible: fallback nodes",
-    "allow_stale": "possible: allow_stale",
+_NAMED_MAX = 3
+
+
+class _StaleReads(NamedTuple):
+    cell: str
+    sentence: str
+
+
+_STALE_READS: dict[StaleCause | None, _StaleReads] = {
+    None: _StaleReads("no", "No read is stale."),
+    "no_overlap": _StaleReads("possible: R+W <= N", "Reads can be stale, because R+W <= N."),
+    "local_level": _StaleReads(
+        "possible: in another DC", "Reads can miss a write from another data center."
+    ),
+    "fallback_nodes": _StaleReads(
+        "possible: fallback nodes", "Reads can be stale, because some quorums need fallback nodes."
+    ),
+    "allow_stale": _StaleReads(
+        "possible: allow_stale", "Reads can be stale, because allow_stale is on."
+    ),
+    "one_side": _StaleReads(
+        "possible: one-sided clients",
+        "Reads can be stale if any client uses only one side, as --via does.",
+    ),
 }
 _COLUMNS: Columns = {
     "SETTINGS": "name",
@@ -43,61 +64,52 @@ _COLUMNS: Columns = {
     "MODE": "mode",
     ">GET": lambda row: format_share(row.get),
     ">PUT": lambda row: format_share(row.put),
-    "STALE READS": lambda row: _STALE_READS[row.stale_cause],
+    "STALE READS": lambda row: _STALE_READS[row.stale_cause].cell,
 }
 
 
-class _Preview(NamedTuple):
-    """The prediction for a planned fault."""
+def preview_outage(run: Invocation, selectors: Sequence[str], *, must_run: bool = False) -> None:
+    """Print what each quorum setting could serve without the selected nodes.
 
-    outlook: ClusterOutlook
-    model: RequestModel
-    settings: str
-    """A text such as `N=3 R=2 W=2 sloppy`."""
-    exclusions: list[str]
-    """A sentence each about what the prediction does not cover."""
-
-
-def preview_outage(run: Invocation, nodes: Collection[str], verb: str) -> None:
-    """Print what each quorum setting could serve without `nodes`. `verb` is a past participle."""
-    outlook, _, settings, exclusions = _predict(run, without=nodes)
-    title = f"{settings}; dry run, no nodes were {verb}"
-    run.out.result(outlook, Table.from_items(outlook.quorums, _COLUMNS, title), outlook.quorums)
-    for sentence in (*_explain_table(outlook), *exclusions):
-        run.out.note(sentence)
-    if any(side.reads_stand_ins for side in outlook.sides):
-        run.out.note(
-            "A fallback node counts toward R only if it has the key, so it does not help to read "
-            "a key that was last written before the fault."
-        )
+    If `must_run`, raise `ContradictionError` for a named node that is down, as `pause` does.
+    """
+    nodes = select_nodes(run.engine.config, selectors)
+    status = run.engine.status(timeout_s=run.request_timeout_s)
+    down = [node.id for node in status.nodes if node.id in nodes and node.state in (DEAD, STOPPED)]
+    if must_run and selectors and down:
+        raise not_running_error("pause", down)
+    outlook, quorum = _predict(run, status, without=nodes)
+    names = join_with_and(nodes) if len(nodes) <= _NAMED_MAX else format_names(nodes)
+    _show_cost(run, f"Without {names}", status, outlook)
+    run.out.result(outlook, _quorum_table(run, outlook), outlook.quorums)
+    _show_caveats(run, outlook, quorum)
 
 
-def preview_cut(run: Invocation, links: Iterable[Link]) -> None:
-    """Print what each side, and each quorum setting, could serve if `links` were cut."""
+def preview_cut(run: Invocation, links: Iterable[Link], description: str) -> None:
+    """Print what each side, and each quorum setting, could serve if `links` were cut.
+
+    `description` is a phrase such as `n1 isolated`.
+    """
     cut = LinkFault(id="", kind="partition", links=tuple(links), drop=True)
-    outlook, model, settings, exclusions = _predict(run, faults=[cut])
+    status = run.engine.status(timeout_s=run.request_timeout_s)
+    outlook, quorum = _predict(run, status, faults=[cut])
+    _show_cost(run, f"With {description}", status, outlook)
     rows = [(describe_side(side),) for side in outlook.sides]
-    title = f"{settings}; dry run, no links were cut"
-    run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
-    if run.out.format is OutputFormat.TABLE:
-        run.out.line("")
-    run.out.table(Table.from_items(outlook.quorums, _COLUMNS))
-    has_waits = uses_r_and_w(run.engine.config.linearizable, model.quorum)
-    waits = describe_waits(model.quorum) if has_waits else []
-    for sentence in (
-        *_explain_table(outlook),
-        *exclusions,
-        *waits,
-        *_explain_sides(outlook, model),
-    ):
-        run.out.note(sentence)
+    run.out.result(outlook, Table(("ON EACH SIDE ALONE, AS WITH --via",), rows), outlook.sides)
+    run.out.note_if_table("")
+    run.out.table(_quorum_table(run, outlook))
+    _show_caveats(run, outlook, quorum)
 
 
 def _predict(
-    run: Invocation, *, without: Collection[str] = (), faults: Iterable[LinkFault] = ()
-) -> _Preview:
+    run: Invocation,
+    status: ClusterStatus,
+    *,
+    without: Collection[str] = (),
+    faults: Iterable[LinkFault] = (),
+) -> tuple[ClusterOutlook, QuorumConfig]:
+    """Return the prediction, and the quorum settings with their consistency level."""
     config = run.engine.config
-    status = run.engine.status(timeout_s=run.request_timeout_s)
     with run.connect_builtin() as client:
         ring = PartitionedRing.from_description(config, fetch_description(client)).active
     current = assess_status(status, config, ring)
@@ -109,63 +121,58 @@ def _predict(
         caveats += ("token ranges are moving",)
     if depends_on_coordinator(model):
         caveats += ("the outcome of a put depends on its coordinator",)
-    return _Preview(
-        replace(cluster_outlook(model), caveats=caveats, quorums=quorums),
-        model,
-        describe_quorum(layout.quorum, ring.map, config.linearizable),
-        describe_exclusions(config.linearizable, layout.quorum, caveats),
-    )
+    return replace(cluster_outlook(model), caveats=caveats, quorums=quorums), layout.quorum
 
 
-def _explain_table(outlook: ClusterOutlook) -> Iterator[str]:
-    yield (
-        "GET and PUT are the shares of existing keys that a client of all nodes could read and "
-        "overwrite, once the nodes have noticed the fault."
-    )
-    if any(row.mode == "strict" and row.r > row.w and row.put < 1 for row in outlook.quorums):
-        yield "A plain put also reads the key, so a strict one needs R replicas as well as W."
-    if any(row.stale for row in outlook.quorums):
-        yield "Stale reads remain possible after the fault, until the replicas have converged."
+def _show_cost(
+    run: Invocation, condition: str, status: ClusterStatus, outlook: ClusterOutlook
+) -> None:
+    """Say what the fault costs with the cluster's own settings."""
+    if status.in_force or any(node.state != UP for node in status.nodes):
+        condition += ", on top of the current faults"
+    current, keys = outlook.quorums[0], predicted_keys(run.engine.config.linearizable)
+    shares = _describe_shares(current, keys, is_exact=not outlook.caveats)
+    run.out.note(f"{condition}, {shares}.")
+    if current.get or current.stale:
+        run.out.note(_STALE_READS[current.stale_cause].sentence)
+    run.out.note_if_table("")
+
+
+def _describe_shares(row: QuorumOutlook, keys: str, *, is_exact: bool) -> str:
+    """Return a clause such as `71% of keys can be read, and all can be written`."""
+    if not row.get and not row.put:
+        return f"no {keys} can be read or written"
+    get, put = format_share(row.get), format_share(row.put)
+    bound, everything = ("", {"100%": "all"}) if is_exact else ("up to ", {})
+    readable = {"0%": "no", **everything}.get(get, f"{bound}{get} of")
+    if get == put:
+        return f"{readable} {keys} can be read and written"
+    writable = {"0%": "none", **everything}.get(put, f"{bound}{put}")
+    return f"{readable} {keys} can be read, and {writable} can be written"
+
+
+def _quorum_table(run: Invocation, outlook: ClusterOutlook) -> Table:
+    if run.out.format is not OutputFormat.TABLE:
+        return Table.from_items(outlook.quorums, _COLUMNS)
+    labeled = {**_COLUMNS, "SETTINGS": lambda row: QUORUM_LABELS[row.name]}
+    return Table.from_items(outlook.quorums, labeled)
+
+
+def _show_caveats(run: Invocation, outlook: ClusterOutlook, quorum: QuorumConfig) -> None:
+    for sentence in _caveats(run, outlook, quorum):
+        run.out.note(sentence)
+    run.out.note(Advice("This was a dry run; see {}.", ("help", "cost", "of", "a", "fault")))
+
+
+def _caveats(run: Invocation, outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
+    yield from describe_exclusions(run.engine.config.linearizable, quorum, outlook.caveats)
     nodes = {name for side in outlook.sides for name in side.through}
     if any(len(nodes) - len(side.through) >= REJECTIONS_MAX for side in outlook.sides):
         yield (
             f"A few more requests can fail, because a client gives up once {REJECTIONS_MAX} nodes "
             "have rejected one."
         )
+    if len(outlook.sides) > 1 and any(side.reads_stale for side in outlook.sides):
+        yield "The reads that need allow_stale fail with --via."
     if outlook.quorums[0].level != "quorum":
         yield "The other settings count replicas in any data center, as `--level quorum` does."
-
-
-def _explain_sides(outlook: ClusterOutlook, model: RequestModel) -> Iterator[str]:
-    """Explain what clients on each side of the network partition would observe."""
-    if model.is_linearizable:
-        yield "Every key is linearizable, so reads and writes need a majority of its replicas."
-    elif any(side.writes_degraded for side in outlook.sides):
-        yield "Writes for unreachable replicas are delivered later by hinted handoff."
-        if model.quorum.mode != "strict":
-            yield "A key gets siblings if both sides write to it."
-            yield "A key also gets siblings if a side writes to it but cannot read its old value."
-    if any(side.reads_stand_ins for side in outlook.sides):
-        yield "Existing keys are those written before the network partition."
-        yield (
-            "Reading an existing key fails with exit code 3 if too few of its primary replicas "
-            "are reachable, because a fallback node that lacks the key cannot prove that the key "
-            "does not exist."
-        )
-        yield "New keys are those written on the same side during the partition."
-        yield "The other side sees new keys only after the partition heals."
-    if any(side.reads_stale for side in outlook.sides):
-        yield (
-            "With allow_stale on, a get that finds no read quorum on any side returns a primary "
-            "replica's value, if it has one. That does not apply to --via."
-        )
-    if len(outlook.sides) > 1:
-        yield (
-            "Until every node has detected the partition (`kvctl wait noticed`), a put may exit "
-            "with code 4 (outcome unknown)."
-        )
-    if any(side.no_writes or side.no_reads for side in outlook.sides):
-        yield (
-            "If a side reaches too few replicas of a key to form a quorum, put and get fail with "
-            "exit code 3."
-        )

@@ -42,7 +42,7 @@ _BOTH_REQUESTS = "read and write"
 
 
 @lru_cache(maxsize=8)
-def _availability_by_side(model: RequestModel) -> Mapping[frozenset[str], Ranges]:
+def availability_by_side(model: RequestModel) -> Mapping[frozenset[str], Ranges]:
     """Evaluate every side. This is requested several times per second, and rarely changes."""
     reach = model.impairments.reach
     sides = distinct_sides(reach)
@@ -51,7 +51,7 @@ def _availability_by_side(model: RequestModel) -> Mapping[frozenset[str], Ranges
     if unsettled := model.impairments.unsettled:  # The bound must hold whether or not they fail.
         cut = model.impairments.cut | unsettled
         meanwhile = dataclasses.replace(model.impairments, cut=cut, unsettled=frozenset())
-        alternatives = _availability_by_side(model._replace(impairments=meanwhile))
+        alternatives = availability_by_side(model._replace(impairments=meanwhile))
         for side, group in zip(sides, groups, strict=True):
             others = (alternatives[other] for other in {meanwhile.reach[name] for name in group})
             by_side[side] = tuple(map(cache(best_of), zip(by_side[side], *others, strict=True)))
@@ -61,7 +61,7 @@ def _availability_by_side(model: RequestModel) -> Mapping[frozenset[str], Ranges
 @lru_cache(maxsize=8)
 def ring_availability(model: RequestModel, within: frozenset[str] | None = None) -> Ranges:
     """Return each range's best availability on any side, or on the sides `within` some nodes."""
-    by_side = _availability_by_side(model)
+    by_side = availability_by_side(model)
     sides = [by_side[side] for side in by_side if within is None or side & within]
     return (
         tuple(map(cache(best_of), zip(*sides, strict=True)))
@@ -108,7 +108,7 @@ def cluster_outlook(model: RequestModel) -> ClusterOutlook:
         degraded=writes[RangeHealth.DEGRADED],
         no_write=writes[RangeHealth.BROKEN],
         no_read=sum(availability.reads is not ReadAvailability.ALL for availability in ranges),
-        sides=tuple(_side_outlook(model, *side) for side in _availability_by_side(model).items()),
+        sides=tuple(_side_outlook(model, *side) for side in availability_by_side(model).items()),
     )
 
 

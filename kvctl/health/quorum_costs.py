@@ -4,7 +4,8 @@ Every figure comes from `request_model`, for a client that may use any node, onc
 noticed the faults. An *existing* key is on all of its primary replicas, and on no fallback node.
 
 A read sees every acknowledged write if reads and writes use quorums of primary replicas, and those
-overlap. Otherwise it can be stale, during the faults or until the replicas have converged.
+overlap. Otherwise it can be stale, during the faults or until the replicas have converged. One
+client that stays on a side without such a quorum is enough for that, so every side is examined.
 """
 
 from collections.abc import Iterator
@@ -12,12 +13,21 @@ from statistics import fmean
 
 from msgspec.structs import replace
 
-from kvctl.health.availability import distinct_sides, ring_availability
+from kvctl.health.availability import availability_by_side, distinct_sides, ring_availability
 from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl.health.request_model import RangeHealth, ReadAvailability, RequestModel
 from kvctl.schemas.faults import QuorumOutlook, StaleCause
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
+
+QUORUM_LABELS = {
+    "current": "current",
+    "majority": "majority quorums",
+    "one": "read one, write one",
+    "fast-read": "read one, write all",
+    "fast-write": "read all, write one",
+}
+"""What a table calls each `QuorumOutlook.name`."""
 
 
 def compare_quorums(before: RequestModel, after: RequestModel) -> tuple[QuorumOutlook, ...]:
@@ -99,8 +109,23 @@ def _stale_cause(before: RequestModel, after: RequestModel) -> StaleCause | None
         return None
     if any(map(_writes_need_fallbacks, (before, after))) or _reads_need_fallbacks(before, after):
         return "fallback_nodes"
-    has_last_resort = any(item.reads is ReadAvailability.STALE for item in ring_availability(after))
-    return "allow_stale" if has_last_resort else None
+    if any(item.reads is ReadAvailability.STALE for item in ring_availability(after)):
+        return "allow_stale"
+    return "one_side" if any(map(_a_side_lacks_primaries, (before, after))) else None
+
+
+def _a_side_lacks_primaries(model: RequestModel) -> bool:
+    """Return whether some side serves a request without a quorum of primary replicas."""
+    primaries_only = availability_by_side(model._replace(needs_primary_acks=True))
+    for side, ranges in availability_by_side(model).items():
+        for actual, strict in zip(ranges, primaries_only[side], strict=True):
+            can_write = actual.writes is not RangeHealth.BROKEN
+            reads_fallbacks = actual.reads is ReadAvailability.FALLBACK_KEYS
+            if can_write and (strict.writes is RangeHealth.BROKEN or reads_fallbacks):
+                return True
+            if actual.reads is ReadAvailability.STALE:
+                return True
+    return False
 
 
 def _writes_need_fallbacks(model: RequestModel) -> bool:

@@ -117,6 +117,13 @@ def kill_nodes(cluster: Supervised, selectors: Sequence[str]) -> Names:
     return tuple(processes)
 
 
+def not_running_error(verb: str, nodes: Sequence[str]) -> ContradictionError:
+    return ContradictionError(
+        f"cannot {verb} {summarize_list(nodes)}: not running",
+        hint=Advice("run {}", ("start", *nodes)),
+    )
+
+
 def set_paused(cluster: Supervised, selectors: Sequence[str], *, paused: bool) -> Names:
     """Pause or resume nodes, and return those whose state changed.
 
@@ -126,10 +133,7 @@ def set_paused(cluster: Supervised, selectors: Sequence[str], *, paused: bool) -
     names = select_nodes(cluster.config, selectors)
     processes = cluster.processes(names)
     if missing := [name for name in names if selectors and name not in processes]:
-        raise ContradictionError(
-            f"cannot {verb} {summarize_list(missing)}: not running",
-            hint=Advice("run {}", ("start", *missing)),
-        )
+        raise not_running_error(verb, missing)
     target = ProcessState.PAUSED if paused else ProcessState.RUNNING
     changed = {name: one for name, one in processes.items() if process_state(one) is not target}
     if changed:

@@ -7,7 +7,7 @@ from msgspec import UNSET, UnsetType
 from kvctl.schemas.base import Document
 from kvctl_node.protocol.link_fault import LinkFault
 
-StaleCause = Literal["no_overlap", "local_level", "fallback_nodes", "allow_stale"]
+StaleCause = Literal["no_overlap", "local_level", "fallback_nodes", "allow_stale", "one_side"]
 
 
 class FaultsDocument(Document):
@@ -97,7 +97,8 @@ class QuorumOutlook(Document, kw_only=True):
     converged."""
     stale_cause: StaleCause | None
     """The first reason for that: R + W <= N, the level `local`, a quorum that needs fallback
-    nodes, or the `allow_stale` setting."""
+    nodes, the `allow_stale` setting, or a side of a partition that serves its own clients without a
+    quorum of primary replicas, as with `--via`."""
 
 
 class ClusterOutlook(Document, kw_only=True):

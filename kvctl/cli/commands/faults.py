@@ -27,7 +27,7 @@ from kvctl.engine.reports import DEAD, STOPPED
 from kvctl.engine.roles import HiddenFaults, NetworkFaults
 from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.node_names import split_list, summarize_list
+from kvctl.text.node_names import format_names, join_with_and, split_list, summarize_list
 from kvctl_node.advice import Advice, Hint
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS
@@ -77,7 +77,8 @@ def partition(
     sides = [expand_selectors(named, split_list(group)) for group in groups]
     links, bridges = partition_links(config.names, sides)
     if dry_run:
-        preview_cut(run, links)
+        first, *others = map(format_names, sides)
+        preview_cut(run, links, f"{first} cut off from {join_with_and(others) or 'the rest'}")
         return
     _inject(run, *_partition_fault(groups), for_, hidden)
     if hidden:
@@ -123,7 +124,9 @@ def isolate(
     selector, effect = _isolation_fault(nodes, inward, outward)
     if dry_run:
         config = run.engine.config
-        preview_cut(run, selector.resolve(config.names, node_groups(config)))
+        state = "isolated" if inward == outward else f"unable to {'receive' if inward else 'send'}"
+        links = selector.resolve(config.names, node_groups(config))
+        preview_cut(run, links, f"{join_with_and(nodes)} {state}")
         return
     _inject(run, selector, effect, for_, hidden)
     if not hidden:
@@ -133,9 +136,7 @@ def isolate(
 def _note_detection_delay(run: Invocation) -> None:
     if not run.out.is_json:
         run.out.note(
-            Advice(
-                "hint: run {} before writing, to avoid a timeout (exit code 4)", ("wait", "noticed")
-            )
+            Advice("hint: requests can be slow until the nodes notice; run {}", ("wait", "noticed"))
         )
 
 

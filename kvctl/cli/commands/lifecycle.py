@@ -17,7 +17,6 @@ from kvctl.cli.registration import command, validates
 from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.node_selectors import select_nodes
 from kvctl.engine.roles import NodeControl
 from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
 from kvctl.paths import cluster_directory
@@ -142,7 +141,7 @@ def kill(
     """
     engine = _engine_for_selection(run, nodes)
     if dry_run:
-        preview_outage(run, select_nodes(engine.config, nodes), PAST_TENSE["kill"])
+        preview_outage(run, nodes)
     else:
         _show(run, "kill", engine.kill(*nodes, for_s=for_), for_)
 
@@ -166,7 +165,7 @@ def pause(
     """
     engine = _engine_for_selection(run, nodes)
     if dry_run:
-        preview_outage(run, select_nodes(engine.config, nodes), PAST_TENSE["pause"])
+        preview_outage(run, nodes, must_run=True)
     else:
         _show(run, "pause", engine.pause(*nodes, for_s=for_), for_)
 

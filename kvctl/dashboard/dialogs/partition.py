@@ -168,9 +168,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
                 Text(f"and {pluralize(len(outlook.sides) - SIDES_SHOWN_MAX, 'more group')}", DIM)
             )
         if links and len(sides) > 1 and any(not side.no_writes for side in sides):
-            lines.append(
-                Text("A put may time out until the nodes have detected the partition.", DIM)
-            )
+            lines.append(Text("Requests can be slow until the nodes notice the partition.", DIM))
         if not outlook.sides:
             lines.append(Text("no nodes are responding", BAD))
         return lines

@@ -2,6 +2,7 @@
 
 A case previews its last fault while the others are in force, and then injects it. With each row's
 settings, it gets and puts one existing key in every token range, so the shares must match exactly.
+It then writes and reads through each side, which must give no stale read where the table says so.
 Where the dry run says that a client may give up before it finds the right node, the clients do not.
 """
 
@@ -123,9 +124,9 @@ class Trial:
         self.short_of_primaries += result.possibly_stale
         return result
 
-    def put(self, client: Client, key: bytes) -> None:
+    def put(self, client: Client, key: bytes, **options: Any) -> None:
         with suppress(StoreError):
-            acked = client.put(key, b"new", level=self.row["level"]).acked
+            acked = client.put(key, b"new", level=self.row["level"], **options).acked
             self.written.append(key)
             primaries = {*self.ring.owners_of(self.ring.partition_of(key))}
             self.short_of_primaries += len(primaries.intersection(acked)) < self.row["w"]
@@ -142,6 +143,15 @@ class Trial:
             with connect() as client:
                 self.get(client, key, repair="none")
         return {"get": found / RANGES, "put": (len(self.written) - written) / RANGES}
+
+    def run_on_each_side(self, client: Client, keys: Sequence[bytes], nodes: Sequence[str]) -> None:
+        """Put each key through the first of `nodes` that accepts it, and read it through all."""
+        for key in keys:
+            for node in nodes:
+                if key not in self.written:
+                    self.put(client, key, via=node)
+            for node in nodes:
+                self.get(client, key, via=node, repair="none")
 
     def reread(self, connect: Callable[[], Client]) -> None:
         with connect() as client:
@@ -166,13 +176,16 @@ def keys_by_range(ring: PartitionMap, prefix: int) -> list[bytes]:
 def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
     print(case.config.quorum, case.config.level, case.config.allow_stale, case.faults)
     ring, rows_max = initial_topology(case.config).ring, 9
-    keys = [keys_by_range(ring, prefix) for prefix in range(2 * rows_max)]
+    keys = [keys_by_range(ring, prefix) for prefix in range(3 * rows_max)]
     with subject.connect() as client, client.batch() as batch:
         batch.put_all({key: b"old" for row_keys in keys for key in row_keys}, w="all")
     *in_force, previewed = (fault.split() for fault in case.faults)
     for words in in_force:
         subject.inject(*words)
     dry_run = kvctl(*previewed, "--dry-run", "-o", "json")
+    if "not running" in dry_run.stderr:  # `pause` refuses a dead node.
+        return
+    smallest_first = [side["through"][0] for side in reversed(dry_run.document["sides"])]
     may_give_up = "a client gives up" in dry_run.stderr
     is_upper_bound = bool(dry_run.document["caveats"])
     trials = [Trial(row, ring) for row in dry_run.document["quorums"]]
@@ -193,6 +206,9 @@ def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
         if is_upper_bound:
             shares["put"] = max(shares["put"], trial.row["put"])
         assert trial.row == trial.row | shares
+        if len(smallest_first) > 1:
+            with subject.connect() as client:
+                trial.run_on_each_side(client, keys.pop(), smallest_first)
     subject.recover_without_repair()
     for trial in trials:
         subject.set_quorum(trial.quorum)

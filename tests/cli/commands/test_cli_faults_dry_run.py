@@ -77,7 +77,8 @@ def test_a_lone_replica_serves_reads_if_they_may_be_stale(
     alone = sides(kvctl, "n1", "n2,n3")["n1"]
     assert alone.get("reads_stale") == (RANGES if allow_stale else None)
     assert alone["no_writes"] == RANGES
-    assert ("allow_stale" in kvctl("isolate", "n1", "--dry-run").stderr) == allow_stale
+    notes = kvctl("isolate", "n1", "--dry-run").stderr
+    assert ("allow_stale" in notes) == ("Reads can be stale" in notes) == allow_stale
 
 
 def test_a_joining_node_does_not_complete_a_quorum(kvctl: Command, start: Start) -> None:

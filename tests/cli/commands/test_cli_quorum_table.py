@@ -35,7 +35,54 @@ def test_each_command_compares_the_same_settings(kvctl: Command, home: Path, ver
     assert table["3 1 strict"] == ["0%", "0%", "no"]
     assert "STALE READS" in shown.text
     assert ("EACH SIDE" in shown.text) == (verb in ("isolate", "partition"))
-    assert "needs R replicas as well as W" in shown.stderr
+    assert "read one, write all" in shown.text
+
+
+@pytest.mark.parametrize(
+    ("nodes", "command", "cost"),
+    [
+        (5, "kill n1 n2", "Without n1 and n2, 62% of keys can be read, and all can be written."),
+        (3, "pause n1", "Without n1, all keys can be read and written."),
+        (4, "kill --all", "Without n1,n2,n3,n4, no keys can be read or written."),
+        (3, "isolate n1 --in", "With n1 unable to receive, all keys can be read and written."),
+        (3, "partition n1", "With n1 cut off from the rest, all keys can be read and written."),
+        (
+            3,
+            "partition n1 n2 n3",
+            "With n1 cut off from n2 and n3, no keys can be read or written.",
+        ),
+    ],
+)
+def test_the_first_line_gives_the_cost_with_the_current_settings(
+    kvctl: Command, home: Path, nodes: int, command: str, cost: str
+) -> None:
+    with faulty_store(home, plain_config(nodes)):
+        assert kvctl(*command.split(), "--dry-run").stderr.splitlines()[0] == cost
+
+
+def test_a_write_on_the_smaller_side_makes_reads_stale(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(5)) as store:
+        table = rows(kvctl, "partition n1,n2 n3,n4,n5")
+        current = kvctl("partition", "n1,n2", "--dry-run", "-o", "json").document["quorums"][0]
+        store.inject("partition", "n1,n2")
+        keys = [b"k%d" % number for number in range(10)]
+        with store.connect() as client:
+            for key in keys:
+                client.put(key, b"new", via="n1")
+            assert not all(client.get(key).values for key in keys)
+    assert table["2 2 sloppy"] == ["100%", "100%", "possible: one-sided clients"]
+    assert table["2 2 strict"] == ["100%", "100%", "no"]
+    assert (current["stale"], current["stale_cause"]) == (True, "one_side")
+
+
+def test_a_dry_run_refuses_to_pause_a_dead_node(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(3)) as store:
+        store.inject("kill", "n1")
+        refused = kvctl("pause", "n1", "--dry-run")
+        assert "on top of the current faults" in kvctl("pause", "--all", "--dry-run").stderr
+        assert kvctl("kill", "n1", "--dry-run").code == 0
+    assert (refused.code, refused.text) == (2, "")
+    assert "cannot pause n1: not running" in refused.stderr
 
 
 def test_unusual_settings_get_a_row_of_their_own(kvctl: Command, home: Path) -> None:
