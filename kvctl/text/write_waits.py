@@ -52,37 +52,23 @@ def write_wait(kind: WriteKind, r: int, w: int) -> WriteWait:
     return WriteWait(acks=w, reads=0 if kind is WriteKind.WITHOUT_READ else r)
 
 
-_SENTENCES = {
-    WriteKind.WITHOUT_READ: "A write with `--context` or `--blind` waits for {acks}.",
-    WriteKind.OVERWRITE: "A plain `put` or `del` also reads the versions that it replaces, so it "
-    "waits for {replicas}.",
-    WriteKind.UPDATE: "An `incr`, `set add` or `set rm` first reads {reads}, and then waits for "
-    "{acks}.",
-}
-WRITE_RULES = tuple(
-    sentence.format(acks="W replicas", reads="R replicas", replicas="the larger of R and W")
-    for sentence in _SENTENCES.values()
+WRITE_RULES = (
+    "A write with `--context` or `--blind` waits for W replicas.",
+    "A plain `put` or `del` also reads the versions that it replaces, so it waits for the larger "
+    "of R and W.",
+    "An `incr`, `set add` or `set rm` first reads R replicas, and then waits for W replicas.",
 )
 """What each kind of write waits for, with any R and W."""
 MISSED_WRITE = "A delete can miss a write when R+W <= N, and the key then keeps that value."
 
 
-def describe_write_wait(kind: WriteKind, r: int, w: int) -> str:
-    """Return a sentence that says what one kind of write waits for."""
-    wait = write_wait(kind, r, w)
-    return _SENTENCES[kind].format(
-        acks=f"{pluralize(wait.acks, 'replica')} (W)",
-        reads=f"{pluralize(wait.reads, 'replica')} (R)",
-        replicas=f"{pluralize(wait.replicas, 'replica')} (the larger of R and W)",
-    )
-
-
-def describe_waits(quorum: QuorumConfig) -> list[str]:
-    """Return a sentence each about what a read and every kind of write wait for."""
-    return [
-        f"A read waits for {pluralize(quorum.r, 'replica')} (R).",
-        *(describe_write_wait(kind, quorum.r, quorum.w) for kind in WriteKind),
-    ]
+def describe_waits(quorum: QuorumConfig) -> str:
+    """Return a sentence that says how many replicas a read and a write wait for."""
+    plain = write_wait(WriteKind.OVERWRITE, quorum.r, quorum.w).replicas
+    text = f"A read waits for {pluralize(quorum.r, 'replica')}, and a write for {plain}"
+    if plain == quorum.w:
+        return f"{text}."
+    return f"{text} because it also reads, or for {quorum.w} with `--context` or `--blind`."
 
 
 def uses_r_and_w(config: ClusterConfig) -> bool:

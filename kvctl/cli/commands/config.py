@@ -23,12 +23,12 @@ from kvctl.cli.options import STDIN_PATH, complete_settings, read_config_file, s
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command, prechecks
 from kvctl.cli.render.config_summary import show_config_summary
+from kvctl.cli.render.guarantees import describe_guarantees, guarantee_rows
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
 from kvctl.cluster.config.quorum_overlap import (
     describe_allow_stale,
-    describe_overlap,
     reads_fall_back,
     stale_reads_note,
 )
@@ -55,8 +55,7 @@ from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import join_with_and, split_list
-from kvctl.text.plural import pluralize
-from kvctl.text.write_waits import describe_waits, ignored_quorums_note, slow_write_notes
+from kvctl.text.write_waits import ignored_quorums_note, slow_write_notes
 from kvctl_node.advice import Advice
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
@@ -476,32 +475,13 @@ def explain(
     if run.out.is_json:
         explanation.levels = levels or UNSET
         run.out.json_line(explanation)
-        return
-    where = "; at --level quorum:" if levels else ""
-    run.out.line(
-        f"N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode}, durability {durability}{where}"
-    )
-    is_plain = run.out.format is OutputFormat.PLAIN
-    if not is_plain:
-        run.out.line(f"Each key has {pluralize(quorum.n, 'replica')} (N).")
-        for sentence in describe_waits(quorum):
-            run.out.wrapped_line(sentence)
-        run.out.wrapped_line(describe_overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
-        if config.allow_stale:
-            run.out.wrapped_line(f"{describe_allow_stale(config)}.")
-        run.out.line("Guarantees (+ provided, ~ conditional, - not provided):")
-    for guarantee in explanation.guarantees:
-        word, mark = ("yes", "+") if guarantee.holds else ("no", "-")
-        if guarantee.condition:
-            word, mark = "conditional", "~"
-        if is_plain:
-            run.out.line(f"{guarantee.name}\t{word}\t{guarantee.text}")
-        else:
-            run.out.wrapped_line(f"  {mark} {guarantee.text}")
-    for level in levels:
-        run.out.line(f"--level {level.level}{' (the default)' if level.is_default else ''}")
-        for text in (level.waits_for, level.sees, level.dark):
-            run.out.wrapped_line(f"    {text}")
+    elif run.out.format is OutputFormat.PLAIN:
+        for row in guarantee_rows(explanation, levels):
+            run.out.line(row)
+    else:
+        for line in describe_guarantees(config, explanation, levels):
+            run.out.wrapped_line(line)
+        run.out.note(Advice("See {} for the reasons and the exceptions.", ("help", "guarantees")))
 
 
 @prechecks(explain)

@@ -134,7 +134,7 @@ def _describe_key_waits(quorum: QuorumConfig, level: str) -> Iterator[str]:
     if level in _QUORUM_BY_LEVEL:
         yield _QUORUM_BY_LEVEL[level]
         return
-    yield from describe_waits(quorum)
+    yield describe_waits(quorum)
     if level:
         yield "Replicas in any data center count toward these quorums."
     if quorum.r + quorum.w <= quorum.n:

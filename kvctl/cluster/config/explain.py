@@ -70,7 +70,7 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
     yield LevelDocument(
         "quorum",
         config.level == "quorum",
-        f"All {n} replicas count, in any data center. {' '.join(describe_waits(quorum))}",
+        f"All {n} replicas count, in any data center. {describe_waits(quorum)}",
         visibility,
         _describe_outage(replicas, quorum),
     )
@@ -221,11 +221,9 @@ def _linearizable_keys(quorum: QuorumConfig, prefixes: Sequence[str]) -> Guarant
     subject = "All keys" if "" in prefixes else f"Keys that start with {listed}"
     needed = majority(quorum.n)
     text = (
-        f"{subject} are linearizable: they support conditional writes, never return a stale value "
-        f"and never have siblings. Whatever R, W and the mode are, each request needs {needed} of "
-        f"the key's {pluralize(quorum.n, 'primary replica')}, so it fails on any side of a "
-        "network partition that has fewer. A replica that lost data counts only once it has "
-        "reached all the others. What is said above about R, W and siblings does not apply to them."
+        f"{subject} are linearizable, so they are never stale and never have siblings. Whatever R, "
+        f"W and the mode are, each request needs {needed} of their "
+        f"{pluralize(quorum.n, 'primary replica')}."
     )
     return Guarantee("linearizable_keys", True, text)
 
@@ -234,23 +232,12 @@ def _reads_see_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
     n, r, w, mode = quorum.n, quorum.r, quorum.w, quorum.mode
     overlap, condition = r + w > n, ""
     if not overlap:
-        text = (
-            f"Stale reads are possible because R+W = {r + w} <= N = {n}: a read may reach only "
-            "replicas that lack the latest write, and return an older value or no value. "
-            f"{MISSED_WRITE}"
-        )
+        text = f"Reads can be stale, because R+W = {r + w} <= N = {n}. {MISSED_WRITE}"
     elif mode == "strict":
-        text = (
-            f"Reads see acknowledged writes because R+W = {r + w} > N = {n}: a read that starts "
-            "after a write is acknowledged returns that write or a newer one."
-        )
+        text = f"Reads see every acknowledged write, because R+W = {r + w} > N = {n}."
     else:
         condition = "if the client can reach a quorum of primary replicas"
-        text = (
-            f"Reads see acknowledged writes {condition} for both the write and the read, because "
-            f"R+W = {r + w} > N = {n}. Otherwise, fallback nodes complete the quorum, and reads "
-            "can miss such a write until its hints have been delivered."
-        )
+        text = f"Reads see acknowledged writes (R+W = {r + w} > N = {n}) {condition} each time."
         if not _has_fallbacks(quorum, nodes):
             text += " This cluster has no fallback nodes until you add a node."
     return Guarantee("read_your_writes", overlap and mode == "strict", text, condition)
@@ -273,130 +260,72 @@ def may_miss_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
 def _one_side_writes(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> Guarantee:
     n, w = quorum.n, quorum.w
     if quorum.mode == "sloppy":
+        is_exclusive = nodes is not None and 2 * w > nodes
         text = (
-            "With a sloppy quorum, a side of a network partition keeps accepting writes if it has "
-            f"at least W healthy nodes{dc_limit}. "
+            f"{'Only one side' if is_exclusive else 'Each side'} of a network partition can accept "
+            f"writes, if it has {pluralize(w, 'healthy node')}{dc_limit}."
         )
-        if nodes is not None and 2 * w > nodes:
-            text += f"While the cluster has {pluralize(nodes, 'node')}, only one side can."
-            return Guarantee("one_side_writes", True, text)
-        text += "If both sides write to the same key, the values become siblings."
-        return Guarantee("one_side_writes", False, text)
-    is_exclusive = 2 * w > n
-    if is_exclusive:
-        text = (
-            "At most one side of a network partition can accept writes to a key, because any two "
-            f"write quorums share a replica (W = {w} > N/2). On the other side, writes fail as "
-            "unavailable."
-        )
+    elif is_exclusive := 2 * w > n:
+        text = f"Only one side of a network partition can write a key (W = {w} > N/2)."
     else:
         is_plain_exclusive = 2 * _required(WriteKind.OVERWRITE, quorum) > n
-        writes = "writes with `--context` or `--blind`" if is_plain_exclusive else "writes"
-        text = (
-            f"Both sides of a network partition can accept {writes} to the same key, because write "
-            f"quorums need not overlap (W = {w} <= N/2). The conflicting values become siblings."
-        )
+        option = " with `--context` or `--blind`" if is_plain_exclusive else ""
+        text = f"Both sides of a network partition can write a key{option} (W = {w} <= N/2)."
     return Guarantee("one_side_writes", is_exclusive, text)
 
 
-def _describe_tolerance(requests: str, n: int, needed: int, letter: str) -> str:
+def _describe_tolerance(requests: str, n: int, needed: int) -> str:
     """Say how many of a key's replicas can fail, if `requests` need `needed` of them."""
-    spare = n - needed
-    if not spare:
-        return f"{requests} need every replica of a key (N-{letter} = 0)."
-    return (
-        f"{requests} tolerate the failure of {spare} of a key's {n} replicas "
-        f"(N-{letter} = {spare})."
-    )
-
-
-def _describe_excess(n: int, needed: int) -> str:
-    return "If more replicas are down" if needed < n else "If a replica is down"
+    if needed == n:
+        return f"{requests} need every replica of a key."
+    return f"{requests} tolerate the failure of {n - needed} of a key's {n} replicas."
 
 
 def _reads_survive(quorum: QuorumConfig, nodes: int | None, allow_stale: bool) -> Guarantee:
-    n, r = quorum.n, quorum.r
-    outcome = "reads for that key fail."
+    text = _describe_tolerance("Reads", quorum.n, quorum.r)
     if allow_stale:
-        outcome = (
-            "a get returns a possibly stale value if a reachable primary replica has one. Scans, "
-            "and gets of missing or deleted keys, still need a read quorum."
-        )
+        text += " Beyond that, a get returns a possibly stale value if a primary replica has one."
     elif _has_fallbacks(quorum, nodes):
-        outcome = (
-            "a read succeeds only if fallback nodes hold the key, because a fallback node that "
-            "lacks a key cannot prove that the key does not exist."
-        )
-    text = f"{_describe_tolerance('Reads', n, r, 'R')} {_describe_excess(n, r)}, {outcome}"
-    return Guarantee("reads_survive_a_failure", r < n, text)
+        text += " Beyond that, they need fallback nodes that have the key."
+    return Guarantee("reads_survive_a_failure", quorum.r < quorum.n, text)
 
 
 def _writes_survive(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> Guarantee:
     n, r, w = quorum.n, quorum.r, quorum.w
     needed = _required(WriteKind.OVERWRITE, quorum)
     has_fallbacks = _has_fallbacks(quorum, nodes)
-    excess = _describe_excess(n, needed)
     if needed > w:
-        sentences = [
-            _describe_tolerance("Plain writes", n, needed, "R"),
-            f"{excess}, they fail, because they also read the key.",
-            _describe_tolerance("Writes with `--context` or `--blind`", n, w, "W"),
-        ]
+        blind = _describe_tolerance("Writes with `--context` or `--blind`", n, w)
+        text = f"{_describe_tolerance('Plain writes', n, needed)} {blind}"
     elif has_fallbacks:
-        sentences = [
-            _describe_tolerance("Without fallback nodes, writes", n, w, "W"),
-            f"{excess}, fallback nodes accept the write and store a hint, so writes succeed as "
-            f"long as {pluralize(w, 'healthy node is', 'healthy nodes are')} reachable{dc_limit}.",
-            "No fallback node replaces a replica that is slow, has a full disk or loses messages "
-            "at random, so those can still fail writes.",
-        ]
-    else:
-        sentences = [
-            _describe_tolerance("Writes", n, w, "W"),
-            f"{excess}, writes for that key fail.",
-        ]
-    if quorum.mode == "sloppy" and r > w:
-        sentences.append(
-            "A plain write that cannot reach R replicas reads only the reachable ones, once the "
-            "failure has been detected, so it can miss a version."
+        text = (
+            f"Writes need any {pluralize(w, 'healthy node')}{dc_limit}, because fallback nodes "
+            "replace unreachable replicas, though not slow ones."
         )
-    return Guarantee("writes_survive_a_failure", needed < n or has_fallbacks, " ".join(sentences))
+    else:
+        text = _describe_tolerance("Writes", n, w)
+    if quorum.mode == "sloppy" and r > w:
+        text += " A plain write that cannot reach R replicas can miss a version."
+    return Guarantee("writes_survive_a_failure", needed < n or has_fallbacks, text)
 
 
 def _disk_loss(quorum: QuorumConfig) -> Guarantee:
     w = quorum.w
     if w == 1:
-        text = (
-            "With W = 1, an acknowledged write may exist on only one disk. If that disk fails "
-            "before the write is replicated, the write is lost."
-        )
+        text = "An acknowledged write can be lost with a single disk, because W = 1."
     else:
-        text = (
-            f"An acknowledged write is stored on at least {w} disks, so it survives the loss of "
-            f"{pluralize(w - 1, 'disk')} even before the remaining replicas catch up."
-        )
+        text = f"An acknowledged write survives the loss of {pluralize(w - 1, 'disk')}."
     return Guarantee("acknowledged_writes_survive_a_lost_disk", w > 1, text)
 
 
 def _power_loss(durability: str) -> Guarantee:
-    if durability == "fsync":
-        text = (
-            "With durability=fsync, an acknowledged write survives kill -9 of every node, and a "
-            "power failure."
-        )
-    else:
-        text = (
-            "With durability=os, an acknowledged write survives kill -9 of every node, but a power "
-            "failure can undo it. Replication does not help, because all nodes share one machine."
-        )
-    return Guarantee("acknowledged_writes_survive_power_loss", durability == "fsync", text)
+    is_synced = durability == "fsync"
+    power = "and" if is_synced else "but not"
+    text = f"With durability={durability}, a write survives kill -9 {power} a power failure."
+    return Guarantee("acknowledged_writes_survive_power_loss", is_synced, text)
 
 
 def _monotonic_reads(quorum: QuorumConfig) -> Guarantee:
-    text = (
-        "Reads are not monotonic: while a write is in flight or its outcome is unknown, a read "
-        "can return an older value than the previous read did. Reading with `--repair blocking` "
-        "prevents this"
-    )
-    text += "." if quorum.mode == "strict" else ", but only with `--mode strict`."
+    options = "--repair blocking" + ("" if quorum.mode == "strict" else " --mode strict")
+    text = f"Reads are not monotonic, except with `{options}`."
     return Guarantee("monotonic_reads", False, text)

@@ -1,28 +1,8 @@
-"""The explanation of quorum overlap, in its own module so that `get --explain` loads quickly."""
+"""Notes on the settings that allow stale reads."""
 
-from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import uses_r_and_w
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.sections import permits_stale_read
-
-
-def describe_overlap(n: int, r: int, w: int, mode: str) -> str:
-    """Describe whether a read is guaranteed to see the latest acknowledged write."""
-    if r + w <= n:
-        return (
-            f"R+W <= N ({r}+{w} <= {n}), so read and write quorums do not always overlap: a read "
-            "can miss the latest acknowledged write."
-        )
-    text = (
-        f"R+W > N ({r}+{w} > {n}), so read and write quorums share at least "
-        f"{pluralize(r + w - n, 'replica')} and a read sees the latest acknowledged write."
-    )
-    if mode == "sloppy":
-        text += (
-            " With a sloppy quorum, this holds whenever the client can reach a quorum of primary "
-            "replicas. Otherwise, fallback nodes complete the quorum, and a read can be stale."
-        )
-    return text
 
 
 def reads_fall_back(config: ClusterConfig) -> bool:

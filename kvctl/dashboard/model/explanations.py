@@ -209,7 +209,7 @@ def explain_quorum(quorum: QuorumConfig) -> Explanation:
     n, r, w = quorum.n, quorum.r, quorum.w
     guarantees = explain(quorum, has_dcs=isinstance(quorum, MultiDcQuorum)).guarantees
     sentences = [
-        " ".join([f"Each key is stored on N={pluralize(n, 'node')}.", *describe_waits(quorum)]),
+        f"Each key is stored on N={pluralize(n, 'node')}. {describe_waits(quorum)}",
         *(guarantee.text for guarantee in guarantees[:2]),
     ]
     if isinstance(quorum, MultiDcQuorum) and quorum.level in _LEVELS:

@@ -104,9 +104,21 @@ def test_explain_lists_guarantees_without_a_cluster(kvctl: Command) -> None:
 def test_explain_says_what_each_kind_of_write_waits_for(kvctl: Command) -> None:
     make_cluster(quorum=QuorumConfig(3, 3, 1, "strict"))
     text = " ".join(kvctl("config", "explain", "-o", "table").text.split())
-    assert "`--context` or `--blind` waits for 1 replica (W)." in text
-    assert "so it waits for 3 replicas (the larger of R and W)." in text
+    assert text.startswith("With N=3 R=3 W=1 strict, reads see every acknowledged write")
+    assert "a write for 3 because it also reads, or for 1 with `--context` or `--blind`." in text
     assert "- Plain writes need every replica of a key" in text
+
+
+def test_explain_leads_with_what_applies_to_a_default_request(kvctl: Command) -> None:
+    directory = make_cluster(quorum=QuorumConfig(5, 3, 3), dc="aaabb")
+    directory.save(replace(directory.load(), level="each"))
+    text = kvctl("config", "explain", "-o", "table").text
+    assert text.startswith("At --level each (the default):")
+    assert [text.count(f"--level {level}") for level in ("each", "quorum", "local")] == [1, 1, 1]
+    directory = make_cluster("locks")
+    directory.save(replace(directory.load(), linearizable=("",)))
+    text = kvctl("-c", "locks", "config", "explain", "-o", "table").text
+    assert text.startswith("All keys are linearizable") and "R+W" not in text
 
 
 def test_help_says_what_each_kind_of_write_waits_for(kvctl: Command) -> None:

@@ -91,11 +91,10 @@ def test_where_explains_what_requests_for_this_key_wait_for(kvctl: Command) -> N
     directory = make_cluster("fast", QuorumConfig(3, 3, 1, "strict"))
     directory.save(replace(directory.load(), linearizable=("lock:",)))
     plain = kvctl("-c", "fast", "where", "user:1", "--explain").stderr
-    assert "`--blind` waits for 1 replica (W)." in plain
-    assert "it waits for 3 replicas (the larger of R and W)." in plain
+    assert "a write for 3 because it also reads, or for 1 with `--context`" in plain
     linearizable = kvctl("-c", "fast", "where", "lock:1", "--explain").stderr
     assert "a majority of its primary replicas (2)" in linearizable
-    assert "(W)" not in linearizable
+    assert "a write for" not in linearizable
     notes = kvctl("-c", "fast", "where", "user:1", "--without", "n1", "-o", "table").stderr
     assert "only a request with `--mode sloppy` uses fallback nodes" in notes
 

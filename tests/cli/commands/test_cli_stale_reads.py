@@ -120,7 +120,7 @@ def test_config_set_saves_the_setting_without_asking_the_nodes(kvctl: Command, s
 def test_config_describes_the_effect_of_the_setting(kvctl: Command, shop, value, state) -> None:
     assert f"allow_stale is {state}:" in kvctl("config", "set", f"allow_stale={value}").stderr
     explanation = kvctl("config", "explain", "-o", "table").text
-    assert ("allow_stale is on:" in explanation) == (state == "on")
+    assert ("possibly stale value" in explanation) == (state == "on")
     assert "allow_stale" not in kvctl("config", "set", "autoscale.max=9").stderr
 
 

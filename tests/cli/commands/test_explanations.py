@@ -18,7 +18,6 @@ from kvctl.cli.render.explain import (
 )
 from kvctl.cli.render.siblings import describe_dot
 from kvctl.cluster.config.explain import explain_levels
-from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
@@ -159,22 +158,6 @@ def test_the_cause_of_a_suspicion_is_a_process_or_a_fault(state: str, cause: str
     assert "no injected fault affects these links" in elsewhere
 
 
-@pytest.mark.parametrize(
-    ("r", "w", "mode", "told"),
-    [
-        (2, 2, "strict", "(2+2 > 3), so read and write quorums share at least 1 replica "),
-        (3, 3, "strict", "at least 3 replicas and a read sees the latest acknowledged write."),
-        (2, 2, "sloppy", "whenever the client can reach a quorum of primary replicas"),
-        (1, 2, "strict", "(1+2 <= 3), so read and write quorums do not always overlap"),
-        (2, 1, "strict", "(2+1 <= 3), so read and write quorums do not always overlap"),
-    ],
-)
-def test_quorum_overlap_is_described_for_the_active_settings(
-    r: int, w: int, mode: str, told: str
-) -> None:
-    assert told in describe_overlap(3, r, w, mode)
-
-
 def test_data_centers_with_the_same_outage_impact_are_grouped() -> None:
     config, _ = new_config("shop", UpOptions(dc={"eu": 3, "us": 3}))
     quorum = next(level for level in explain_levels(config) if level.level == "quorum")
@@ -294,7 +277,7 @@ def test_comparison_that_saves_no_bytes_says_so() -> None:
 
 @pytest.mark.parametrize(
     ("level", "waits"),
-    [("quorum", "waits for 3 replicas (R)"), ("local", "the replicas in one data")],
+    [("quorum", "waits for 3 replicas"), ("local", "the replicas in one data")],
 )
 def test_fallback_node_is_chosen_from_the_same_data_center(level: str, waits: str) -> None:
     config, _ = new_config("far", UpOptions(dc={"a": 3, "b": 3}, replicas=2, level=level))

@@ -13,18 +13,22 @@ STRICT = QuorumConfig(3, 2, 2, mode="strict")
 @pytest.mark.parametrize(
     ("quorum", "options", "outcome"),
     [
-        (STRICT, {"nodes": 4}, "reads for that key fail"),
-        (SLOPPY, {"nodes": 3}, "reads for that key fail"),
-        (SLOPPY, {"nodes": 4}, "fallback nodes"),
-        (SLOPPY, {}, "fallback nodes"),
-        (SLOPPY, {"nodes": 3, "allow_stale": True}, "possibly stale"),
+        (STRICT, {"nodes": 4}, "3 replicas."),
+        (SLOPPY, {"nodes": 3}, "3 replicas."),
+        (SLOPPY, {"nodes": 4}, "fallback nodes that have the key."),
+        (SLOPPY, {}, "fallback nodes that have the key."),
+        (
+            SLOPPY,
+            {"nodes": 3, "allow_stale": True},
+            "possibly stale value if a primary replica has one.",
+        ),
     ],
 )
 def test_the_outcome_of_a_read_depends_on_the_fallback_nodes_and_on_allow_stale(
     quorum: QuorumConfig, options: dict, outcome: str
 ) -> None:
     texts = {guarantee.name: guarantee.text for guarantee in explain(quorum, **options).guarantees}
-    assert outcome in texts["reads_survive_a_failure"]
+    assert texts["reads_survive_a_failure"].endswith(outcome)
 
 
 @pytest.mark.parametrize(
@@ -40,4 +44,4 @@ def test_allow_stale_is_described_as_effective_only_where_it_applies(
 
 def test_fallback_nodes_are_not_promised_for_a_slow_replica() -> None:
     guarantees = explain(QuorumConfig(3, 2, 2, mode="sloppy")).guarantees
-    assert any("No fallback node replaces a replica that is slow" in g.text for g in guarantees)
+    assert any("though not slow ones" in g.text for g in guarantees)

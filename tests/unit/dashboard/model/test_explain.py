@@ -172,11 +172,10 @@ def test_version_skew_is_explained_only_if_a_node_runs_another_version() -> None
 
 def test_quorum_explanation_uses_the_active_settings() -> None:
     strong = explain_quorum(QuorumConfig(3, 2, 2, "strict")).sentences
-    assert "A read waits for 2 replicas (R)." in strong[0]
+    assert "A read waits for 2 replicas, and a write for 2." in strong[0]
     fast_write = explain_quorum(QuorumConfig(3, 3, 1, "strict")).sentences[0]
-    assert "`--blind` waits for 1 replica (W)." in fast_write
-    assert "it waits for 3 replicas (the larger of R and W)." in fast_write
-    assert "R+W = 4 > N = 3: " in strong[1]
+    assert "a write for 3 because it also reads, or for 1 with `--context`" in fast_write
+    assert "R+W = 4 > N = 3." in strong[1]
     weak = " ".join(explain_quorum(QuorumConfig(3, 1, 1, "strict")).sentences)
     assert "R+W = 2 <= N = 3" in weak
     local = MultiDcQuorum(4, 2, 2, "sloppy", "local")
