@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from kvctl.cluster.argument_types import check_argument_types
-from kvctl.cluster.doctor import diagnose_home
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
@@ -92,4 +91,6 @@ class Home:
         Raises:
             `KvctlError`: The home directory cannot be read or locked.
         """
+        from kvctl.cluster.doctor import diagnose_home  # noqa: PLC0415 - keeps `kvctl ls` fast
+
         return diagnose_home(self.path, lock_wait_s=self._lock_wait_s, fix=fix)

@@ -123,6 +123,10 @@ class ClusterDirectory:
         """Return the file that captures a node's standard error, including startup failures."""
         return self.node(name) / STDERR_FILE
 
+    def background_log_path(self, log_name: str) -> Path:
+        """Return the file that captures a background process's standard error."""
+        return self.path / f"deferred-{log_name}.log"
+
     def exists(self) -> bool:
         """Return True if the cluster has been fully created, or its directory is inaccessible."""
         return not is_missing(self.config_path)

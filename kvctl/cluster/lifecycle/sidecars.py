@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from kvctl.cluster.processes.elsewhere import sidecars_elsewhere
-from kvctl.cluster.processes.spawn import background_log_path, spawn_background, start_autoscaling
+from kvctl.cluster.processes.spawn import spawn_background, start_autoscaling
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError, WaitTimeoutError
@@ -172,7 +172,7 @@ def _start_gateway[SettingsT: (GatewaySettings, HttpGatewaySettings)](
         if is_serving(directory, settings, kind):
             return
         if not find_gateway(directory.path, kind):
-            log_path = background_log_path(directory, kind.sidecar)
+            log_path = directory.background_log_path(kind.sidecar)
             log_lines = log_path.read_text(errors="replace").splitlines()
             reason = log_lines[-1] if log_lines else "the process exited immediately"
             raise NodeStartError(f"the {kind.label} failed to start: {reason}")

@@ -98,7 +98,8 @@ def run_health_check(
     }
     status = polled_status(config, replies)
     outdated = other_releases({name: processes[name] for name in running})
-    shares = replica_shares(initial_topology(config).old.rows)
+    has_silent_nodes = len(replies) < len(config.names)  # The others report their own shares.
+    shares = replica_shares(initial_topology(config).old.rows) if has_silent_nodes else {}
     problems = [
         *map(ProblemKind.ELSEWHERE, elsewhere),
         *_losses(directory, config.names),

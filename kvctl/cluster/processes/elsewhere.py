@@ -4,7 +4,6 @@ from collections.abc import Container
 from contextlib import suppress
 from pathlib import Path
 
-from kvctl.cluster.processes.spawn import background_log_path
 from kvctl.errors import HomeError
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory
@@ -54,7 +53,7 @@ def _has_visible_holder(lock: Path) -> bool:
 
 def sidecars_elsewhere(directory: ClusterDirectory, after_s: float = REPORT_AFTER_S) -> list[str]:
     """Return the sidecars that run in another namespace."""
-    logs = {name: background_log_path(directory, name) for name in _SIDECARS}
+    logs = {name: directory.background_log_path(name) for name in _SIDECARS}
     return find_hidden(logs, _has_visible_writer, after_s)
 
 

@@ -175,17 +175,12 @@ def spawn_background(
     return nonce
 
 
-def background_log_path(directory: ClusterDirectory, log_name: str) -> Path:
-    """Return the file that receives a background process's standard error."""
-    return directory.path / f"deferred-{log_name}.log"
-
-
 def _start_background(directory: ClusterDirectory, log_name: str, arguments: list[str]) -> None:
     spawn_detached(
         DEFERRED_MODULE,
         arguments,
         working_directory=Path("/"),  # so that it does not keep a deleted directory open
-        stderr_path=background_log_path(directory, log_name),
+        stderr_path=directory.background_log_path(log_name),
         description="a background process",
     )
 
