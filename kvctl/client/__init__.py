@@ -28,11 +28,12 @@ Internal modules, in the order in which a request passes through them:
 
 * `request_builder`: encodes the options and builds the request. `arguments` validates its key,
   value and numbers.
-* `request`: a request's state and timing. `attempts` is its history, from which `outcome` derives
-  its outcome.
+* `request`: a request and its timing. `request_states` has its states and their transitions.
+  `attempts` is its history, from which `outcome` derives its outcome.
 * `request_loop`: runs the turns in which `dispatch` routes requests, `replies` completes or retries
-  them, and `timeouts` expires them. `read_window` limits the bytes of reads in flight, and
-  `adaptive_window` fits the bytes that a bulk operation has in flight to their latency.
+  them, and `timeouts` expires them. `rejections` tells a node's failure replies apart.
+  `read_window` limits the bytes of reads in flight, and `adaptive_window` fits the bytes that a
+  bulk operation has in flight to their latency.
 * `write_order`: keeps a write behind the earlier writes of its key.
 * `routing`: selects the coordinator, and has the table of the states in which a node is avoided.
   `topology_refresh` keeps its topology and connections current.

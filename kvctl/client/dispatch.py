@@ -31,15 +31,15 @@ from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.clock import ClientClock
 from kvctl.client.connection import Connection, ConnectionGroup
 from kvctl.client.environment import Environment
-from kvctl.client.outcome import lost_response_error, unfinished_write_error
+from kvctl.client.outcome import Abandoned, Ending, NoResponse, request_error
 from kvctl.client.read_window import ReadWindow
 from kvctl.client.request import Driver, Pending, PendingRead
+from kvctl.client.request_states import DONE, Event
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
 from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.stale_reads import StaleReader
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet
 
 IDLE_BACKLOG_BYTES_MAX = 8 * 1024 * 1024
@@ -112,20 +112,18 @@ class Dispatcher:
                 f"the connection to {attempts.unanswered[0]} closed before the response arrived; "
                 "the update may have been applied"
             )
-            self._fail(pending, lost_response_error(pending, reason), now)
+            self._fail(pending, Abandoned(reason), now)
             return
-        unfinished = attempts.unfinished
-        if unfinished is not None and not pending.has_time_to_finish(now, skew_s=self._skew_s):
-            self._fail(pending, unfinished_write_error(pending, unfinished), now)
+        if pending.is_finishing and not pending.has_time_to_finish(now, skew_s=self._skew_s):
+            self._fail(pending, NoResponse(was_sent=False, details="no time is left"), now)
             return
         connection = chosen or self.router.choose(pending, now)
         while connection is not None and connection.channel is None and not connection.open(now):
             connection = self.router.choose(pending, now)
         if connection is None:
-            pending.node = None
             self._on_no_node(pending, now)
             return
-        pending.node = connection.name
+        pending.move(Event.NODE_CHOSEN, connection.name)
         if connection.name in attempts.redirected:  # No better node is left.
             pending.forbid_redirects()
         self.router.write_order.pin(pending)
@@ -135,11 +133,9 @@ class Dispatcher:
         connection.unsent.append(pending)
 
     def _begin_attempt(self, pending: Pending, now: float) -> None:
-        if pending.attempts.unfinished is not None:
-            pending.begin_finishing_attempt(now, self.clock, skew_s=self._skew_s)
-            return
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
-        if pending.attempts.redirected and pending.attempt_ends - now < self._full_attempt_s:
+        is_short = pending.attempt_ends - now < self._full_attempt_s
+        if pending.attempts.redirected and is_short and not pending.is_finishing:
             # Slow redirects have used up the time for a retry. An attempt that is too short for
             # the replicas would only make the outcome of a write unknown.
             pending.begin_last_attempt(now, self.clock)
@@ -151,21 +147,17 @@ class Dispatcher:
         definite outcome is better than an indeterminate one. A write also waits if a node is
         stopping, because that may be a restart.
         """
+        pending.delay(now)
         if pending.writes and not pending.awaits_restart:
             pending.awaits_restart = self.router.has_stopping_node(pending)
         worth_waiting = pending.writes and (pending.attempts.unanswered or pending.awaits_restart)
-        if not worth_waiting or pending.refusal or pending.attempts.unfinished:
-            self._give_up(pending, self._unanswered_error(pending, sent=False), now)
+        if not worth_waiting or pending.refusal or pending.is_finishing:
+            self._give_up(pending, self._no_response(pending, sent=False), now)
 
-    def _unanswered_error(self, pending: Pending, *, sent: bool) -> StoreError:
-        """Return the error for a request without a response."""
-        error = self.router.unanswered_error(pending, sent=sent)
-        if pending.refusal is None and self._transport.is_cluster_recreated():
-            return type(error)(
-                f"the cluster was recreated after this client connected; {error.message}",
-                hint="connect again with a new client, or restart the application",
-            )
-        return error
+    def _no_response(self, pending: Pending, *, sent: bool) -> NoResponse:
+        is_recreated = pending.refusal is None and self._transport.is_cluster_recreated()
+        silence = self.router.describe_silence(pending, sent=sent)
+        return silence._replace(is_cluster_recreated=is_recreated)
 
     def _on_connection_lost(self, connection: Connection, failure: str, now: float) -> None:
         """Close a broken connection and reroute its requests.
@@ -188,13 +180,13 @@ class Dispatcher:
             if failure == RESET and pending.via is not None and not pending.is_data_request:
                 # Faults on client links reset only data requests, so another request, perhaps a
                 # health check, caused the reset. This one is retried once the node is reconnected.
-                pending.node, pending.retry_at = None, now + 2 * RECONNECT_AFTER_S
+                pending.delay(now + 2 * RECONNECT_AFTER_S)
                 continue
             if pending.request.id not in unsent_ids:
                 pending.abandon_attempt(AttemptOutcome.DISCONNECTED)
                 may_still_apply = pending.may_forward or failure in ("", RESET)
                 if pending.is_ordered and may_still_apply:
-                    pending.node, pending.retry_at = None, pending.attempt_ends
+                    pending.delay(pending.attempt_ends)
                     continue
             self._assign(pending, now)
 
@@ -226,7 +218,6 @@ class Dispatcher:
     def _send_held(self, request_ids: Iterable[int], now: float) -> None:
         for held_id in request_ids:
             if (held := self._in_flight.get(held_id)) is not None:
-                held.is_held = False
                 self._assign(held, now)
 
     def _update_queued_timestamps(self) -> None:
@@ -248,22 +239,22 @@ class Dispatcher:
 
     def _finish(self, pending: Pending, now: float) -> None:
         del self._in_flight[pending.request.id]
-        pending.done = True
+        pending.state = DONE
         pending.finished_at = now
         if pending.is_paced:
             self._reads.release(pending)
         if pending.on_settled is not None or pending.on_done is not None:
             self._completed.append(pending)
 
-    def _give_up(self, pending: Pending, error: StoreError, now: float) -> None:
+    def _give_up(self, pending: Pending, ending: Ending, now: float) -> None:
         """End the attempts of a request, which fails unless a stale read can still answer it."""
+        error = request_error(pending, ending)
         if not self.stale_reader.take_over(pending, error, now):
-            self._fail(pending, error, now)
+            pending.failure = error
+            self._finish(pending, now)
 
-    def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
-        if (unfinished := pending.attempts.unfinished) is not None:
-            error = unfinished_write_error(pending, unfinished)  # Whatever became of the retry.
-        pending.failure = error
+    def _fail(self, pending: Pending, ending: Ending, now: float) -> None:
+        pending.failure = request_error(pending, ending)
         self._finish(pending, now)
 
 

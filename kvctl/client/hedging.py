@@ -21,8 +21,10 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from kvctl.client.rejections import Rejection, classify
 from kvctl.client.replies import ReplyHandler
 from kvctl.client.request import OutrunAttempt, Pending, PendingGet, PendingRead
+from kvctl.client.request_states import Event, State
 from kvctl.client.routing import Readiness
 from kvctl_node.protocol.client_messages import TRACED, ClientGet, Failed, GetDone
 
@@ -95,20 +97,22 @@ class ReadHedger(ReplyHandler):
             )
             if first not in (None, second.name):
                 self._in_flight[read.request.id] = _outrun_attempt(read)
-        elif isinstance(reply, Failed) and reply.size_bytes and read.node is not None:
-            # The first node would also reject the read, which must wait for room in the window.
-            self._dequeue(read)
-            self._reads.hold(read, reply.size_bytes)
-        elif isinstance(reply, Failed) and reply.primary_quorums and read.node is not None:
-            # The first node is probably one of the primaries that the second cannot reach.
-            self._dequeue(read)
-            read.node = second.name
-            self._search_for_primaries(read, reply, hedge.finished_at)
+        elif isinstance(reply, Failed) and read.state is State.ASSIGNED:
+            match classify(reply):
+                case Rejection.RECORD_TOO_LARGE:  # The first node would also reject the read.
+                    self._dequeue(read)
+                    self._reads.hold(read, reply.size_bytes)
+                case Rejection.LACKS_PRIMARIES:  # The first node is probably one of them.
+                    self._dequeue(read)
+                    read.move(Event.NODE_CHOSEN, second.name)
+                    self._primary_search().begin(read, reply, hedge.finished_at)
 
 
 def _outrun_attempt(read: Pending) -> OutrunAttempt:
     """Return a request that takes over the wait for the current attempt of a completed read."""
     ends = read.attempt_ends
-    return OutrunAttempt(
-        read.driver, read.request, read.key, read.started_at, ends, ends, read.node, node=read.node
+    attempt = OutrunAttempt(
+        read.driver, read.request, read.key, read.started_at, ends, ends, via=read.node
     )
+    attempt.move(Event.NODE_CHOSEN, read.node)
+    return attempt

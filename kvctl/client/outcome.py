@@ -9,11 +9,16 @@ The outcome depends on all attempts together:
 * The same holds once a coordinator has stored an attempt, whatever becomes of the retry.
 * If nothing was ever sent, nothing was stored, and the outcome is `ClusterUnreachableError`.
 * Otherwise, the outcome is the node's error, or `UnavailableError` for a read that timed out.
+
+The rest of the client only says how a request ended. `request_error` chooses its error.
 """
+
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from kvctl.client.request import Pending, PendingIncrement
+from kvctl.client.request_states import DONE
 from kvctl.client.results import GetResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import NO_RESPONSE_HINT
@@ -24,6 +29,7 @@ from kvctl_node.errors import (
     ConditionFailedError,
     FailureKind,
     IndeterminateError,
+    OpenFilesError,
     StoreError,
     UnavailableError,
 )
@@ -47,12 +53,101 @@ _HINT_CHECK_CONDITIONAL = (
 )
 
 
-def is_retryable(failed: Failed) -> bool:
-    """Return whether a rejected request may succeed on another node.
+class NoResponse(NamedTuple):
+    """The end of a request that has timed out, or has no node left to try."""
 
-    It may if the rejection is definite and specific to the node that sent it.
-    """
-    return failed.kind in (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
+    was_sent: bool
+    """Whether the current attempt was sent."""
+    details: str
+    """The state of each eligible node."""
+    open_error: OpenFilesError | None = None
+    """The error of a connection that could not be opened."""
+    is_cluster_recreated: bool = False
+
+
+class Abandoned(NamedTuple):
+    """The end of a request whose response this client will never read."""
+
+    reason: str
+
+
+Ending = Failed | NoResponse | Abandoned | StoreError
+"""How a request ended without success. A `StoreError` is the reason why it was never sent."""
+
+
+def request_error(pending: Pending, ending: Ending) -> StoreError:
+    """Return the error of a request, which says whether a write may have been applied."""
+    match ending:
+        case Failed():
+            is_last_open = ending.kind == FailureKind.INDETERMINATE
+        case NoResponse():
+            is_last_open = ending.was_sent
+        case _:
+            is_last_open = isinstance(ending, Abandoned)
+    if pending.writes and (is_last_open or pending.attempts.may_be_applied):
+        return _unknown_outcome_error(pending, ending)
+    return _definite_error(pending, ending)
+
+
+def _unknown_outcome_error(pending: Pending, ending: Ending) -> StoreError:
+    """Return the `IndeterminateError` for a write that may have been applied."""
+    hint = _indeterminate_hint(pending)
+    if isinstance(ending, Abandoned):
+        return IndeterminateError(ending.reason, hint)
+    if (unfinished := pending.attempts.unfinished) is not None:
+        was_retried = pending.node is not None or pending.attempts[-1].reply is not unfinished
+        retry = "; a retry on another replica also failed" if was_retried else ""
+        return _rejection_error(pending, replace(unfinished, message=unfinished.message + retry))
+    if isinstance(ending, NoResponse):
+        message = (
+            f"no response before the timeout; the write may have been applied ({ending.details})"
+        )
+        return _note_recreation(IndeterminateError(message, hint), ending)
+    if isinstance(ending, Failed) and ending.kind == FailureKind.INDETERMINATE:
+        return _rejection_error(pending, ending)
+    return IndeterminateError(
+        "an earlier attempt got no response and may have been applied; "
+        f"the retry failed: {ending.message}",
+        hint,
+    )
+
+
+def _definite_error(pending: Pending, ending: Ending) -> StoreError:
+    """Return the error for a read, or for a write that was not applied."""
+    match ending:
+        case Failed():
+            return _rejection_error(pending, ending)
+        case Abandoned():
+            return UnavailableError(ending.reason, hint="retry the request")
+        case NoResponse() if pending.refusal is not None:
+            return _rejection_error(pending, pending.refusal)
+        case NoResponse():
+            return _note_recreation(_no_response_error(pending, ending), ending)
+    return ending
+
+
+def _no_response_error(pending: Pending, ending: NoResponse) -> StoreError:
+    if ending.was_sent or pending.attempts.unanswered:
+        message = f"no response before the timeout ({ending.details})"
+        return UnavailableError(message, hint=NO_RESPONSE_HINT)
+    if ending.open_error is not None:
+        return OpenFilesError(ending.open_error.message, hint=ending.open_error.advice)
+    return ClusterUnreachableError(
+        f"cannot reach any node: {ending.details}"
+        if pending.via is None
+        else f"cannot send the request: {ending.details}",
+        hint=NO_RESPONSE_HINT,
+        nodes=() if pending.via is None else (pending.via,),
+    )
+
+
+def _note_recreation(error: StoreError, ending: NoResponse) -> StoreError:
+    if not ending.is_cluster_recreated:
+        return error
+    return type(error)(
+        f"the cluster was recreated after this client connected; {error.message}",
+        hint="connect again with a new client, or restart the application",
+    )
 
 
 def failure_message(failed: Failed, *, writes: bool) -> str:
@@ -72,8 +167,8 @@ def failure_error(failed: Failed, hint: Hint, *, writes: bool) -> StoreError:
     return error
 
 
-def rejection_error(pending: Pending, failed: Failed) -> StoreError:
-    """Return the error for a request whose last attempt was rejected with `failed`."""
+def _rejection_error(pending: Pending, failed: Failed) -> StoreError:
+    """Return the error that a node has reported, with the client's own advice."""
     hint = failed.advice
     if failed.cause == FailureCause.TOO_MANY_SIBLINGS and b"\0" not in pending.key:
         resolve = command_arguments("resolve", [pending.key.decode()])
@@ -82,28 +177,7 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
         hint = _indeterminate_hint(pending)
     if failed.sufficient_w:
         hint = Advice.join(hint, fast_write_advice(failed.sufficient_w))
-    error = failure_error(failed, hint, writes=pending.writes)
-    if pending.writes and pending.attempts.unanswered and not isinstance(error, IndeterminateError):
-        return IndeterminateError(
-            "an earlier attempt got no response and may have been applied; "
-            f"the retry failed: {failed.message}",
-            hint=_indeterminate_hint(pending),
-        )
-    return error
-
-
-def unfinished_write_error(pending: Pending, unfinished: Failed) -> StoreError:
-    """Return the error for a write that a coordinator stored, and that no retry has finished."""
-    was_retried = pending.node is not None or pending.attempts[-1].reply is not unfinished
-    retry = "; a retry on another replica also failed" if was_retried else ""
-    return rejection_error(pending, replace(unfinished, message=unfinished.message + retry))
-
-
-def lost_response_error(pending: Pending, reason: str) -> StoreError:
-    """Return the error for a request whose response this client will never read."""
-    if pending.writes:
-        return IndeterminateError(reason, hint=_indeterminate_hint(pending))
-    return UnavailableError(reason, hint="retry the request")
+    return failure_error(failed, hint, writes=pending.writes)
 
 
 def abandon_request(first: Pending, reason: str) -> None:
@@ -112,8 +186,8 @@ def abandon_request(first: Pending, reason: str) -> None:
     while pending is not None:
         pending.on_settled = pending.on_done = None
         if not pending.done:
-            pending.failure = lost_response_error(pending, reason)
-            pending.done, pending.finished_at = True, first.driver.monotonic()
+            pending.failure = request_error(pending, Abandoned(reason))
+            pending.state, pending.finished_at = DONE, first.driver.monotonic()
         pending = pending.next
 
 
@@ -127,29 +201,3 @@ def _indeterminate_hint(pending: Pending) -> str:
         return _HINT_CHECK_CONDITIONAL
     repeatable = pending.overwrites or not pending.writes
     return _HINT_INDETERMINATE if repeatable else _HINT_MAY_DUPLICATE
-
-
-def no_response_error(pending: Pending, sent: bool, details: str) -> StoreError:
-    """Return the error for an unanswered request that has timed out or has no nodes left to try.
-
-    `sent` is whether the current attempt was sent. `details` describes the state of each node.
-    """
-    sent = sent or bool(pending.attempts.unanswered)
-    if pending.writes and sent:
-        return IndeterminateError(
-            f"no response before the timeout; the write may have been applied ({details})",
-            hint=_indeterminate_hint(pending),
-        )
-    if pending.refusal is not None:
-        return rejection_error(pending, pending.refusal)
-    if sent:
-        return UnavailableError(
-            f"no response before the timeout ({details})", hint=NO_RESPONSE_HINT
-        )
-    return ClusterUnreachableError(
-        f"cannot reach any node: {details}"
-        if pending.via is None
-        else f"cannot send the request: {details}",
-        hint=NO_RESPONSE_HINT,
-        nodes=() if pending.via is None else (pending.via,),
-    )

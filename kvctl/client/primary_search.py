@@ -35,11 +35,12 @@ from math import inf
 from typing import NamedTuple
 
 from kvctl.client.attempts import AttemptOutcome
-from kvctl.client.outcome import rejection_error
+from kvctl.client.outcome import Ending
 from kvctl.client.reachability import ask_reachable, read_answer
 from kvctl.client.request import Pending
+from kvctl.client.request_states import Event
 from kvctl.client.topology_refresh import RefreshLoop
-from kvctl_node.errors import FailureKind, StoreError
+from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, Failed
 from kvctl_node.protocol.primary_quorums import PrimaryQuorum, count_shortfall
 
@@ -98,7 +99,7 @@ class PrimarySearch:
         self,
         loop: RefreshLoop,
         assign: Callable[[Pending, float], None],
-        fail: Callable[[Pending, StoreError, float], None],
+        fail: Callable[[Pending, Ending, float], None],
     ) -> None:
         """`assign` starts the next attempt of a request, and `fail` ends the request."""
         self._loop, self._assign, self._fail = loop, assign, fail
@@ -114,7 +115,7 @@ class PrimarySearch:
         quorums = redirect.primary_quorums
         self.waiting[pending] = _Search(quorums, pending.node, now, ends_at, delay_s)
         pending.record_attempt(AttemptOutcome.LACKED_PRIMARIES, reply=redirect)
-        pending.node, pending.retry_at = None, inf
+        pending.move(Event.LACKED_PRIMARIES)
 
     def begin_finishing(self, pending: Pending, failed: Failed, now: float) -> None:
         """Take over an unfinished write. `advance` retries it, or ends it if no node can."""
@@ -122,7 +123,7 @@ class PrimarySearch:
         self.waiting[pending] = _Search(
             failed.primary_quorums, failed.coordinator, now, pending.deadline, WAIT_S, failed.silent
         )
-        pending.node, pending.retry_at = None, inf
+        pending.move(Event.LEFT_UNFINISHED)
 
     def advance(self, now: float, running_since: float) -> None:
         """Send on each request whose coordinator is known, and ask the nodes as needed.
@@ -138,10 +139,9 @@ class PrimarySearch:
             find = self._find_finishers if search.silent else self._find_route
             if pending.writes and now >= search.ends_at and _is_cut_short(search, reports):
                 del self.waiting[pending]
-                self._fail(pending, _out_of_time_error(pending), now)
+                self._fail(pending, _out_of_time(pending), now)
             elif find(pending, search, reports, now):
                 del self.waiting[pending]
-                pending.retry_at = 0.0
                 self._assign(pending, now)
 
     def _collect_reports(self, search: _Search, now: float) -> dict[str, _Report]:
@@ -283,13 +283,12 @@ def _is_cut_short(search: _Search, reports: dict[str, _Report]) -> bool:
     return bool(unheard) and not count_shortfall(search.quorums, unheard | running)
 
 
-def _out_of_time_error(pending: Pending) -> StoreError:
+def _out_of_time(pending: Pending) -> Failed:
     redirect = pending.attempts[-1].reply
     assert redirect is not None
     message = f"{redirect.message}; no time is left to find a node that reaches more"
     hint = "retry with a longer timeout"
-    failed = Failed(pending.request.id, FailureKind.UNAVAILABLE, message, hint)
-    return rejection_error(pending, failed)
+    return Failed(pending.request.id, FailureKind.UNAVAILABLE, message, hint)
 
 
 def _is_plain_delete(pending: Pending) -> bool:

@@ -14,11 +14,11 @@ Waiting does not count toward a read's timeout as long as the reads ahead of it 
 """
 
 from collections import OrderedDict
-from math import inf
 
 from msgspec.structs import replace
 
 from kvctl.client.request import Pending
+from kvctl.client.request_states import Event
 from kvctl_node.advice import Advice
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet
@@ -70,7 +70,8 @@ class ReadWindow:
         self._admitted_bytes -= self._admitted.pop(pending, 0)
         if size:
             self._observe(size)
-        pending.node, pending.retry_at, pending.is_paced = None, inf, True
+        pending.move(Event.READ_TOO_LARGE)
+        pending.is_paced = True
         self.waiting[pending] = size
 
     def admit_next(self) -> Pending | None:
@@ -104,7 +105,7 @@ class ReadWindow:
     def _end_wait(self, pending: Pending) -> None:
         self.extend_deadline(pending)
         del self.waiting[pending]
-        pending.retry_at, pending.age_max_ms = 0.0, None
+        pending.age_max_ms = None
 
     def extend_deadline(self, pending: Pending) -> None:
         """Restart a waiting read's timeout at the time of the latest success."""

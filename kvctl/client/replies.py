@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, cast
 from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
-from kvctl.client.outcome import is_retryable, rejection_error
 from kvctl.client.read_window import SMALL_BYTES
+from kvctl.client.rejections import Rejection, classify, is_retryable
 from kvctl.client.request import Pending, PendingGet, PendingPage, PendingTime
 from kvctl.client.topology_refresh import RefreshLoop
 from kvctl_node.errors import FailureKind, ProtocolError
@@ -37,11 +37,16 @@ def _may_try_another_node(pending: Pending) -> bool:
     return has_retries_left or isinstance(pending.request, ClientDescribe)
 
 
-def _may_be_finished_elsewhere(pending: Pending, failed: Failed) -> bool:
-    """Return whether a write has its one retry on the replicas that `failed` names as silent."""
-    is_unfinished = failed.kind == FailureKind.INDETERMINATE and bool(failed.silent)
-    is_repeatable = pending.is_movable and not pending.is_update
-    return is_unfinished and is_repeatable and pending.attempts.unfinished is None
+def _is_outdated(pending: Pending, rejection: Rejection) -> bool:
+    """Return whether the request no longer allows a rejection, which is of an earlier attempt."""
+    match rejection:
+        case Rejection.NOT_A_REPLICA:
+            return pending.may_forward
+        case Rejection.LACKS_PRIMARIES:
+            return not pending.needs_primaries
+        case Rejection.SLOW:
+            return not pending.may_redirect
+    return False
 
 
 class ReplyHandler(Dispatcher):
@@ -116,55 +121,57 @@ class ReplyHandler(Dispatcher):
             self._on_connection_lost(connection, "sent a response of the wrong type", now)
         elif connection.name == pending.node and pending.reply is None:
             # A rejection of an abandoned attempt is ignored: it says nothing about the current one.
-            if reply.stopping:
-                self._on_node_stopping(connection, pending, now)
-            else:
-                self._on_failed(pending, reply, now)
+            self._on_failed(connection, pending, reply, now)
 
     def _on_node_stopping(self, connection: Connection, rejected: Pending, now: float) -> None:
         """Reroute a request that a stopping node rejected, and those still queued for that node."""
         if not connection.is_stopping:
             connection.mark_stopping()
-        self._dequeue(rejected)  # The rejection of an earlier attempt may have requeued it.
         unsent, connection.unsent = connection.unsent, []
         for pending in (rejected, *unsent):
             self._assign(pending, now)
 
-    def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
-        if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
-            return  # This responds to an earlier attempt.
-        if failed.redirect and pending.attempts.unfinished is None:
-            self._on_redirect(pending, failed, now)
+    def _on_failed(
+        self, connection: Connection, pending: Pending, failed: Failed, now: float
+    ) -> None:
+        """Take the next step of a request that its current node has rejected."""
+        rejection = classify(failed)
+        if _is_outdated(pending, rejection):
             return
-        if failed.n and pending.quorum_name is not None:  # N has shrunk since the last refresh.
-            connection = self.router.current_connection(pending)
-            if connection is not None and pending.lower_quorum(failed.n):
-                self._dequeue(pending)
-                pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
-                connection.unsent.append(pending)
+        if rejection is Rejection.QUORUM_TOO_LARGE and pending.quorum_name is not None:
+            self._on_smaller_n(connection, pending, failed.n, now)
             return
         self._dequeue(pending)  # The rejection of an earlier attempt may have requeued it.
-        if failed.size_bytes:
-            self._reads.hold(pending, failed.size_bytes)
-            return
-        if failed.kind == FailureKind.NOT_OWNER:
-            pending.allow_forwarding()
-            self._assign(pending, now)
-            return
-        if failed.wall_ms and isinstance(pending, PendingTime):
-            pending.reply = failed
-            self._finish(pending, now)
-            return
-        if failed.cause == FailureCause.STALE_TTL and pending.ttl_ms is not None:
-            self._on_stale_ttl(pending, failed, now)
-            return
-        if failed.wall_ms and self._correct_clock_skew(pending, failed.wall_ms):
-            self._assign(pending, now)
-            return
-        if failed.busy:
-            self._on_key_busy(pending, failed, now)
-            return
-        self._on_rejected(pending, failed, now)
+        match rejection:
+            case Rejection.STOPPING:
+                self._on_node_stopping(connection, pending, now)
+            case Rejection.NOT_A_REPLICA:
+                pending.allow_forwarding()
+                self._assign(pending, now)
+            case Rejection.LACKS_PRIMARIES if not pending.is_finishing:
+                self._primary_search().begin(pending, failed, now)
+            case Rejection.SLOW:
+                pending.record_attempt(AttemptOutcome.REDIRECTED)
+                self._assign(pending, now)
+            case Rejection.RECORD_TOO_LARGE:
+                self._reads.hold(pending, failed.size_bytes)
+            case Rejection.STALE_TTL if pending.ttl_ms is not None:
+                self._on_stale_ttl(pending, failed, now)
+            case Rejection.WRONG_TIME:
+                self._on_wrong_time(pending, failed, now)
+            case Rejection.KEY_BUSY:
+                self._on_key_busy(connection, pending, failed, now)
+            case Rejection.UNFINISHED if self._may_finish_elsewhere(pending, now):
+                self._on_unfinished(pending, failed, now)
+            case _:
+                self._on_rejected(pending, failed, now)
+
+    def _on_smaller_n(self, connection: Connection, pending: Pending, n: int, now: float) -> None:
+        """Resend a request with a named quorum, because N has shrunk since the last refresh."""
+        if pending.lower_quorum(n):  # Otherwise, an earlier attempt was rejected.
+            self._dequeue(pending)
+            pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+            connection.unsent.append(pending)
 
     def _on_rejected(self, pending: Pending, failed: Failed, now: float) -> None:
         """Try another node if one may succeed, and otherwise end the request's attempts."""
@@ -184,11 +191,7 @@ class ReplyHandler(Dispatcher):
                 )
                 self._assign(pending, now)
                 return
-        has_time = pending.has_time_to_finish(now, skew_s=self._skew_s)
-        if has_time and _may_be_finished_elsewhere(pending, failed):
-            self._on_unfinished(pending, failed, now)
-            return
-        self._give_up(pending, rejection_error(pending, failed), now)
+        self._give_up(pending, failed, now)
 
     def _says_less(self, pending: Pending, failed: Failed, earlier: Failed) -> bool:
         """Return whether a rejection explains less than the request's earlier one.
@@ -202,6 +205,11 @@ class ReplyHandler(Dispatcher):
             return pending.writes and bool(pending.attempts.route)
         return failed.cause == FailureCause.DEADLINE_EXCEEDED and failed.kind == earlier.kind
 
+    def _may_finish_elsewhere(self, pending: Pending, now: float) -> bool:
+        """Return whether an unfinished write has its one retry, and the time for it."""
+        is_repeatable = pending.is_movable and not (pending.is_update or pending.is_finishing)
+        return is_repeatable and pending.has_time_to_finish(now, skew_s=self._skew_s)
+
     def _on_unfinished(self, pending: Pending, failed: Failed, now: float) -> None:
         """Retry a write that is stored on too few replicas, on one of those that stayed silent."""
         pending.abandon_attempt(AttemptOutcome.UNFINISHED, reply=failed)
@@ -210,9 +218,6 @@ class ReplyHandler(Dispatcher):
         self._sweep_at = now  # This pins the key's other writes before a callback can add one.
         self._primary_search().begin_finishing(pending, failed, now)
 
-    def _search_for_primaries(self, pending: Pending, redirect: Failed, now: float) -> None:
-        self._primary_search().begin(pending, redirect, now)
-
     def _primary_search(self) -> PrimarySearch:
         if self._search is None:
             from kvctl.client.primary_search import PrimarySearch  # noqa: PLC0415 - keeps `kvctl get` fast
@@ -220,21 +225,9 @@ class ReplyHandler(Dispatcher):
             self._search = PrimarySearch(cast(RefreshLoop, self), self._assign, self._fail)
         return self._search
 
-    def _on_redirect(self, pending: Pending, redirect: Failed, now: float) -> None:
-        """Find a better node for a request that its node did not execute.
-
-        A redirect that the request no longer allows responds to an earlier attempt.
-        """
-        if redirect.primary_quorums:
-            if pending.needs_primaries:
-                self._dequeue(pending)
-                self._search_for_primaries(pending, redirect, now)
-        elif pending.may_redirect:
-            self._dequeue(pending)
-            pending.record_attempt(AttemptOutcome.REDIRECTED)
-            self._assign(pending, now)
-
-    def _on_key_busy(self, pending: Pending, failed: Failed, now: float) -> None:
+    def _on_key_busy(
+        self, connection: Connection, pending: Pending, failed: Failed, now: float
+    ) -> None:
         """Spend the rest of the timeout in the same node's queue for a linearizable key.
 
         Another node would compete with that one, and make the outcome of writes unknown. If the
@@ -243,14 +236,22 @@ class ReplyHandler(Dispatcher):
         """
         halfway = (pending.started_at + pending.deadline) / 2
         if failed.kind == FailureKind.OVERLOADED and now < halfway:
-            pending.node, pending.retry_at, pending.refusal = None, now, failed
-            return
-        connection = self.router.current_connection(pending)
-        if connection is not None and pending.has_time_for_retry and now < pending.deadline:
+            pending.refusal = failed
+            pending.delay(now)
+        elif pending.has_time_for_retry and now < pending.deadline:
             pending.begin_last_attempt(now, self.clock)
             connection.unsent.append(pending)
         else:
-            self._fail(pending, rejection_error(pending, failed), now)
+            self._fail(pending, failed, now)
+
+    def _on_wrong_time(self, pending: Pending, failed: Failed, now: float) -> None:
+        if isinstance(pending, PendingTime):
+            pending.reply = failed
+            self._finish(pending, now)
+        elif self._correct_clock_skew(pending, failed.wall_ms):
+            self._assign(pending, now)
+        else:
+            self._on_rejected(pending, failed, now)
 
     def _on_stale_ttl(self, pending: Pending, failed: Failed, now: float) -> None:
         """Resend a put to the same node, with a TTL that counts from the cluster time."""
@@ -260,7 +261,7 @@ class ReplyHandler(Dispatcher):
         if pending.confirm_ttl(failed.wall_ms, now, skew_ms=int(self._skew_s * 1000)):
             self._assign(pending, now, self.router.current_connection(pending))
         else:
-            self._give_up(pending, rejection_error(pending, failed), now)
+            self._give_up(pending, failed, now)
 
     def _correct_clock_skew(self, pending: Pending, wall_ms: int) -> bool:
         """Synchronize the clock with a node, and return whether the request can be retried.

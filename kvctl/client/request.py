@@ -1,7 +1,8 @@
-"""The state of one request, and the timing of its attempts.
+"""One request, and the timing of its attempts.
 
 A request keeps its ID (client, sequence) across all attempts, so nodes can make retries idempotent.
 `attempts` records how each of them ended, and `outcome` derives the request's outcome from that.
+`request_states` names what the request is waiting for in between.
 
 An abandoned attempt must not be applied later, because a paused node could apply it after the retry
 and overwrite newer writes. Each attempt of a put therefore has its own deadline, which passes
@@ -19,6 +20,7 @@ import msgspec
 from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome, Attempts
 from kvctl.client.batch_failures import see_failure
 from kvctl.client.clock import ClientClock
+from kvctl.client.request_states import DONE, FINISHING_STATES, TRANSITIONS, Event, State
 from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
 from kvctl_node.config.data_centers import Quorum, quorum_size
 from kvctl_node.errors import ProtocolError, StoreError
@@ -115,8 +117,9 @@ class Pending(msgspec.Struct, eq=False):
     """Size of the request's variable-length fields."""
     clock_ahead_s: float | None = None
     """The `ClientClock.ahead_s` on which the request's timestamps are based, if it has any."""
+    state: State = State.NEW
     node: str | None = None
-    """The node that the current attempt is for, or None while no node is available."""
+    """The node that the current attempt is for, or None in a state without an attempt."""
     attempts: Attempts = NO_ATTEMPTS
     """The earlier attempts."""
     refusal: Failed | None = None
@@ -126,8 +129,6 @@ class Pending(msgspec.Struct, eq=False):
     """The value of `error`. The client's own code uses this field, which a batch does not track."""
     is_failure_seen: bool = False
     on_failure_seen: Callable[[], None] | None = None
-    done: bool = False
-    """Whether the request has succeeded or failed."""
     finished_at: float = 0.0
     next: Pending | None = None
     """In an ordered batch, the next request for the same key."""
@@ -140,11 +141,9 @@ class Pending(msgspec.Struct, eq=False):
     attempt_began: float = 0.0
     """Time at which the current attempt began, or 0 for a first attempt on the fast path."""
     retry_at: float = 0.0
-    """Earliest time for the next attempt."""
+    """The time at which the latest delay ends (see `delay`)."""
     ttl_ms: int | None = None
     """For a put with a TTL, the time from the request's start to its expiry."""
-    is_held: bool = False
-    """Whether this write is waiting for a fence on its key (see `write_order`)."""
     age_max_ms: int | None = None
     """The age at which nodes must reject this write, or None until a pause or a clock step."""
     is_paced: bool = False
@@ -159,6 +158,25 @@ class Pending(msgspec.Struct, eq=False):
     """Whether this write found no available node while an eligible one was stopping."""
     failover_dc: str | None = None
     """The remote data center that provided this request's local quorum, if any."""
+
+    @property
+    def done(self) -> bool:
+        """Whether the request has succeeded or failed."""
+        return self.state is DONE
+
+    @property
+    def is_finishing(self) -> bool:
+        """Whether this is an unfinished write whose retry is being routed or is in flight."""
+        return self.state in FINISHING_STATES
+
+    def move(self, event: Event, node: str | None = None) -> None:
+        """Enter the state that follows `event`. Only `Event.NODE_CHOSEN` comes with a `node`."""
+        self.state, self.node = TRANSITIONS[self.state][event], node
+
+    def delay(self, until: float) -> None:
+        """Make the request wait, without a node, for the first sweep at or after `until`."""
+        self.move(Event.RETRY_LATER)
+        self.retry_at = until
 
     @property
     def error(self) -> StoreError | None:
@@ -246,7 +264,7 @@ class Pending(msgspec.Struct, eq=False):
 
     def wait_for_reply(self) -> ClientReply:
         """Block until the request is done, then return the raw reply or raise its error."""
-        if not self.done:
+        if self.state is not DONE:
             self.driver.wait(self)
         if self.failure is not None:
             see_failure(self)
@@ -366,8 +384,12 @@ class Pending(msgspec.Struct, eq=False):
         """Start an attempt, and give it its share of the remaining time.
 
         A search for primary replicas does not shrink that share, so it leaves less for a retry.
+        The retry of an unfinished write gets all the time, but no node can apply it after that.
         """
         left_s = self.deadline - now
+        if self.is_finishing:
+            self._set_attempt_times(now, clock, left_s, left_s - skew_s)
+            return
         attempt_s, node_s = plan_attempt(
             left_s + self.attempts.searched_s, writes=self.writes, skew_s=skew_s
         )
@@ -381,13 +403,8 @@ class Pending(msgspec.Struct, eq=False):
         left_s = self.deadline - now
         self._set_attempt_times(now, clock, left_s, left_s / (1 + GRACE_SHARE))
 
-    def begin_finishing_attempt(self, now: float, clock: ClientClock, *, skew_s: float) -> None:
-        """Start the retry of an unfinished write, which no node can apply after the timeout."""
-        left_s = self.deadline - now
-        self._set_attempt_times(now, clock, left_s, left_s - skew_s)
-
     def has_time_to_finish(self, now: float, *, skew_s: float) -> bool:
-        """Return whether `begin_finishing_attempt` would leave a node enough time."""
+        """Return whether the retry of an unfinished write would leave a node enough time."""
         return self.deadline - now - skew_s >= ATTEMPT_MIN_S
 
     @property

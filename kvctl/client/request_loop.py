@@ -28,8 +28,9 @@ from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import concurrent_use_error
 from kvctl.client.hedging import ReadHedger
-from kvctl.client.outcome import abandon_request, lost_response_error
+from kvctl.client.outcome import Abandoned, abandon_request
 from kvctl.client.request import Pending, PendingHealthCheck
+from kvctl.client.request_states import ASSIGNED, DONE
 from kvctl.client.routing import CONGESTION_MIN_REQUESTS
 from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.stale_reads import StaleReader
@@ -106,7 +107,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             # With at least two frames in flight, the client and the nodes work in parallel.
             connection = self.router.choose_fast(pending, request_id, len(self._in_flight) // 2)
             if connection is not None:
-                pending.node = connection.name
+                pending.state, pending.node = ASSIGNED, connection.name
                 connection.unsent.append(pending)
                 return
         self._assign(pending, pending.started_at)
@@ -122,7 +123,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         An exception such as `KeyboardInterrupt` withdraws the request, unless a batch owns it.
         """
         try:
-            while not pending.done:
+            while pending.state is not DONE:
                 self.turn()
         except BaseException:
             if pending.on_settled is None:
@@ -185,7 +186,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         self.router.invalidate_health_cache()
         reason = "the request was sent before a fork, so the parent process receives the response"
         for pending in list(self._in_flight.values()):
-            self._fail(pending, lost_response_error(pending, reason), self.monotonic())
+            self._fail(pending, Abandoned(reason), self.monotonic())
 
     def abandon(self, batch_callback: Callable[[Pending], None]) -> None:
         """Fail the requests of the batch that owns `batch_callback`, and ignore their responses."""
@@ -253,7 +254,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         if now >= self._sweep_at:
             self._detector.on_sweep(self._in_flight, now, int((now + self.clock.ahead_s) * 1000))
             self._hedge_reads(now)
-            self.stale_reader.on_sweep(self._in_flight.values(), self._reads.waiting, now)
+            self.stale_reader.on_sweep(self._in_flight.values(), now)
             self._sweep(now)
             self._sweep_at = now + SWEEP_INTERVAL_S
         if self._reads.waiting:

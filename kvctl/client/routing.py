@@ -58,13 +58,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.detours import Detours
-from kvctl.client.outcome import no_response_error
+from kvctl.client.outcome import NoResponse
 from kvctl.client.request import Pending
 from kvctl.client.write_order import WriteOrder
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, unknown_dc_error
-from kvctl_node.errors import OpenFilesError, StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan
 
 if TYPE_CHECKING:
@@ -291,27 +290,24 @@ class Router:
             for count, connection in counts:
                 connection.congested = count >= threshold
 
-    def unanswered_error(self, pending: Pending, *, sent: bool) -> StoreError:
-        """Return the error for a request without a response, with each eligible node's state."""
+    def describe_silence(self, pending: Pending, *, sent: bool) -> NoResponse:
+        """Return the ending of a request without a response, with each eligible node's state."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
-        if not (sent or pending.attempts.unanswered or pending.refusal):
-            for connection in ordered:
-                if error := connection.open_error:
-                    return OpenFilesError(error.message, hint=error.advice)
+        open_error = next(filter(None, map(attrgetter("open_error"), ordered)), None)
         if ordered:
             details = summarize_list(map(_describe, ordered))
         elif pending.via:
             details = f"{pending.via} is not a cluster member"
         else:
             details = "no node is eligible"
-        return no_response_error(pending, sent, details)
+        return NoResponse(sent, details, open_error)
 
     def _candidates(self, pending: Pending) -> list[Connection]:
         """Return the eligible connections: replicas first, then other nodes in random order."""
         if pending.via is not None:
             only = self.connections.get(pending.via)
             return [] if only is None else [only]
-        if pending.attempts.unfinished is not None:
+        if pending.is_finishing:
             route = pending.attempts.route
             return [self.connections[name] for name in route if name in self.connections]
         replicas: list[Connection] = []

@@ -13,7 +13,7 @@ waiting for an unresponsive node. Their responses are used only once the get has
 that can reach a quorum within its timeout always does.
 """
 
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Iterable
 from functools import reduce
 from math import inf
 from typing import Protocol
@@ -23,6 +23,7 @@ import msgspec
 from kvctl.client.clock import ClientClock
 from kvctl.client.environment import Environment
 from kvctl.client.request import Pending, PendingGet, PendingRead
+from kvctl.client.request_states import Event, State
 from kvctl.client.results import GetResult
 from kvctl.client.routing import Router
 from kvctl.client.topology_refresh import TopologyRefresher
@@ -121,20 +122,20 @@ class StaleReader:
                 return False
             stale = self._begin(pending, now)
         stale.error = stale.error or error
-        pending.node, pending.retry_at = None, inf
+        pending.move(Event.NO_READ_QUORUM)
         if now >= pending.deadline:
             self._conclude(pending, stale, now)
         return True
 
-    def on_sweep(self, in_flight: Iterable[Pending], held: Container[Pending], now: float) -> None:
-        """Begin the last resort of the gets that are about to time out, unless they are `held`."""
+    def on_sweep(self, in_flight: Iterable[Pending], now: float) -> None:
+        """Begin the last resort of the gets that are about to time out, unless they are paced."""
         expiring = [
             get
             for get in in_flight
             if type(get) is PendingGet
             and get.deadline - now <= LEAD_SHARE * (get.deadline - get.started_at)
             and get not in self.active
-            and get not in held
+            and get.state is not State.PACED
         ]
         for get in filter(self._may_be_stale, expiring):
             self._begin(get, now)

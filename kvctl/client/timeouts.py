@@ -5,6 +5,7 @@ from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.dispatch import Dispatcher
 from kvctl.client.read_window import held_read_error
 from kvctl.client.request import Pending
+from kvctl.client.request_states import DELAYED_STATES, DONE, ON_NODE, State
 from kvctl.client.routing import CONNECT_TIMEOUT_S, Readiness
 from kvctl.client.write_order import held_write_error
 
@@ -17,17 +18,16 @@ class TimeoutHandler(Dispatcher):
 
     def _sweep(self, now: float) -> None:
         for pending in list(self._in_flight.values()):
-            if pending.done:
+            if pending.state is DONE:
                 continue
             if pending.reply is not None and now >= pending.attempt_ends:
                 self._dequeue(pending)  # An earlier attempt succeeded, and the retry has expired.
                 self._finish(pending, now)
             elif now >= pending.deadline:
                 self._on_deadline(pending, now)
-            elif pending.node is None:
-                if now >= pending.retry_at and not pending.is_held:
-                    self._assign(pending, now)
-            elif now >= pending.attempt_ends:
+            elif pending.state in DELAYED_STATES and now >= pending.retry_at:
+                self._assign(pending, now)
+            elif now >= pending.attempt_ends and pending.state in ON_NODE:
                 self._on_attempt_timeout(pending, now)
         for pending in self._reads.take_blocked(now):
             self._assign(pending, now)
@@ -84,10 +84,10 @@ class TimeoutHandler(Dispatcher):
                     pending.extend_once(delay_s, age_max_ms=self._retry_window_ms)
 
     def _on_deadline(self, pending: Pending, now: float) -> None:
-        if pending.is_held:
+        if pending.state is State.HELD:
             self._fail(pending, held_write_error(), now)
             return
-        if pending in self._reads.waiting:
+        if pending.state is State.PACED:
             self._reads.extend_deadline(pending)
             if now >= pending.deadline:
                 self._give_up(pending, held_read_error(), now)
@@ -97,7 +97,7 @@ class TimeoutHandler(Dispatcher):
         if sent and connection is not None:
             connection.on_timeout(pending.started_at)
             connection.add_backlog(pending)
-        self._give_up(pending, self._unanswered_error(pending, sent=sent), now)
+        self._give_up(pending, self._no_response(pending, sent=sent), now)
 
     def _on_attempt_timeout(self, pending: Pending, now: float) -> None:
         """Retry a request whose attempt has timed out, on another node if there is one."""
@@ -105,8 +105,7 @@ class TimeoutHandler(Dispatcher):
         assert connection is not None
         if pending in connection.unsent:
             # The connection is not established yet. `_move_unsent` looks for another one.
-            if pending.attempts.unfinished is None:
-                pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+            pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
             return
         if pending.is_update:  # Only this node's response can still decide the outcome.
             if connection.name not in pending.attempts.late:

@@ -30,6 +30,7 @@ from typing import NamedTuple
 
 from kvctl.client.connection import Connection
 from kvctl.client.request import Pending
+from kvctl.client.request_states import Event
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.client_messages import ClientReply, Failed
 
@@ -168,7 +169,7 @@ class WriteOrder:
         if not (pending.writes and pending.key in self.blocked_keys):
             return False
         self._held.setdefault(pending.key, []).append(pending.request.id)
-        pending.is_held = True
+        pending.move(Event.KEY_BLOCKED)
         return True
 
     def is_lifted_by(self, node: str, request_id: int, reply: ClientReply) -> bool:

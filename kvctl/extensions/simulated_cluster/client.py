@@ -26,8 +26,9 @@ from kvctl.client.operations import (
     Support,
     WriteOptions,
 )
-from kvctl.client.outcome import rejection_error
+from kvctl.client.outcome import request_error
 from kvctl.client.request import Pending, PendingGet, PendingPut
+from kvctl.client.request_states import DONE
 from kvctl.client.topology import ClusterMap
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import IndeterminateError
@@ -196,7 +197,7 @@ class SimulatedBatch(ReadWriteBatch):
             if request_id in replies:
                 reply = replies[request_id]
                 if isinstance(reply, Failed):
-                    pending.failure = rejection_error(pending, reply)
+                    pending.failure = request_error(pending, reply)
                 else:
                     pending.reply = reply
             elif now_s >= pending.deadline:
@@ -204,7 +205,7 @@ class SimulatedBatch(ReadWriteBatch):
             else:
                 continue
             del self._waiting[request_id]
-            pending.done, pending.finished_at = True, now_s
+            pending.state, pending.finished_at = DONE, now_s
             if pending.failure is not None:
                 self._failures.add(pending, has_callback=pending.on_done is not None)
             if pending.on_done is not None:

@@ -24,8 +24,9 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from kvctl.client import Client, Pending, PutResult, replies
+from kvctl.client import Client, Pending, PutResult
 from kvctl.client.client import DEFAULT_TIMEOUT_S, prefer_first_replica
+from kvctl.client.replies import ReplyHandler
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.driver import Driver
@@ -219,7 +220,7 @@ def run_start(start: Start) -> Outcome:
 
 def never_finish_a_write(patch: pytest.MonkeyPatch) -> None:
     """Make the client report a write that missed its quorum, without a retry."""
-    patch.setattr(replies, "_may_be_finished_elsewhere", lambda *_: False)
+    patch.setattr(ReplyHandler, "_may_finish_elsewhere", lambda *_: False)
 
 
 def finish_as_a_new_write(patch: pytest.MonkeyPatch) -> None:

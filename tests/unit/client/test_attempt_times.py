@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome
-from kvctl.client.outcome import lost_response_error, no_response_error, rejection_error
+from kvctl.client.outcome import Abandoned, NoResponse, request_error
 from kvctl.client.request import (
     ATTEMPT_MIN_S,
     GRACE_SHARE,
@@ -154,17 +154,17 @@ def test_abandoned_attempts_are_numbered_and_remember_their_nodes() -> None:
 def test_only_a_write_that_may_have_arrived_is_indeterminate() -> None:
     rejection = Failed(id=1, kind=FailureKind.UNAVAILABLE, message="because", hint="advice")
     for error, expected in (
-        (no_response_error(put(), True, "because"), IndeterminateError),
-        (no_response_error(put(attempts=UNANSWERED), False, "because"), IndeterminateError),
-        (no_response_error(put(), False, "because"), ClusterUnreachableError),
-        (no_response_error(put(via="n1"), False, "because"), ClusterUnreachableError),
-        (no_response_error(put(refusal=rejection), False, ""), UnavailableError),
-        (no_response_error(get(), True, "because"), UnavailableError),
-        (lost_response_error(put(), "because"), IndeterminateError),
-        (lost_response_error(get(), "because"), UnavailableError),
-        (rejection_error(put(), rejection), UnavailableError),
-        (rejection_error(put(attempts=UNANSWERED), rejection), IndeterminateError),
-        (rejection_error(get(attempts=UNANSWERED), rejection), UnavailableError),
+        (request_error(put(), NoResponse(True, "because")), IndeterminateError),
+        (request_error(put(attempts=UNANSWERED), NoResponse(False, "because")), IndeterminateError),
+        (request_error(put(), NoResponse(False, "because")), ClusterUnreachableError),
+        (request_error(put(via="n1"), NoResponse(False, "because")), ClusterUnreachableError),
+        (request_error(put(refusal=rejection), NoResponse(False, "")), UnavailableError),
+        (request_error(get(), NoResponse(True, "because")), UnavailableError),
+        (request_error(put(), Abandoned("because")), IndeterminateError),
+        (request_error(get(), Abandoned("because")), UnavailableError),
+        (request_error(put(), rejection), UnavailableError),
+        (request_error(put(attempts=UNANSWERED), rejection), IndeterminateError),
+        (request_error(get(attempts=UNANSWERED), rejection), UnavailableError),
     ):
         assert type(error) is expected
         assert "because" in error.message and error.hint
@@ -173,7 +173,7 @@ def test_only_a_write_that_may_have_arrived_is_indeterminate() -> None:
 def test_an_increment_never_gets_the_advice_for_a_write_that_is_safe_to_repeat() -> None:
     def hint(pending: Pending, from_node: str) -> str:
         failed = Failed(id=1, kind=FailureKind.INDETERMINATE, message="", hint=from_node)
-        return rejection_error(pending, failed).hint
+        return request_error(pending, failed).hint
 
     assert hint(put(), "retry") == "retry"
     assert hint(put(PendingIncrement), "retry") not in ("retry", "", hint(put(), ""))

@@ -8,6 +8,7 @@ import pytest
 from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome
 from kvctl.client.connection import Connection
 from kvctl.client.request import PendingGet, PendingPage, PendingPut
+from kvctl.client.request_states import State
 from kvctl.client.routing import Router
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, PutKind
@@ -84,7 +85,7 @@ def test_only_a_later_write_of_the_key_follows_an_unanswered_write(router, repli
     assert names(router.preferred(put(), replicas)) == ["n1"]
     for request in (get(), put(b"other"), earlier):
         assert names(router.preferred(request, replicas)) == ["n2", "n3"]
-    earlier.done = True
+    earlier.state = State.DONE
     assert names(router.preferred(put(), replicas)) == ["n2", "n3"]
 
 
@@ -97,7 +98,7 @@ def test_key_stays_with_the_substitute_until_it_has_no_write_in_flight(router, r
     router.set_slow_nodes(set(), [first, put(b"other", node="n3")], 0.0)
     assert names(router.preferred(put(b"other"), replicas)) == ["n1", "n2", "n3"]
     router.write_order.pin(second)
-    first.done = True
+    first.state = State.DONE
     assert router.write_order.is_pinning and names(router.preferred(put(), replicas)) == ["n2"]
     router.set_slow_nodes(set(), (), 0.0)
     assert not router.write_order.is_pinning
@@ -111,7 +112,7 @@ def test_redirected_write_learns_where_the_newest_one_of_its_key_is_in_flight(ro
     assert router.write_order.rerouted_to(put()) == "n3"
     assert router.write_order.rerouted_to(get()) is None
     assert router.write_order.rerouted_to(put(b"other")) is None
-    newer.done = True
+    newer.state = State.DONE
     assert router.write_order.rerouted_to(put()) == "n2"
 
 
@@ -124,7 +125,7 @@ def test_detours_cost_nothing_while_no_node_is_slow(router):
 def test_key_stays_with_the_node_that_finished_its_write_until_the_pin_expires(router, replicas):
     order, finished = router.write_order, put(node="n3")
     order.begin_finishing(finished)
-    finished.done = True
+    finished.state = State.DONE
     order.end_finished(pinned_until=5.0)
     router.set_slow_nodes(set(), (), 4.0)
     assert order.is_pinning and names(router.preferred(put(), replicas)) == ["n3"]

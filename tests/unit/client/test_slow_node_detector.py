@@ -10,6 +10,7 @@ import pytest
 from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.connection import Connection
 from kvctl.client.request import Pending, PendingGet, PendingPut, PendingRead
+from kvctl.client.request_states import State
 from kvctl.client.routing import Router
 from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.topology import ClusterMap
@@ -57,7 +58,7 @@ class Loop:
 
     def discard(self, reads):
         for read in reads:
-            read.done = True
+            read.state = State.DONE
 
     def send(self, node="n2", *, kind=None, quorum=0, mode=0, via=None) -> Pending:
         """Start a get, or a put of some kind, that the node does not answer."""
@@ -72,7 +73,7 @@ class Loop:
         return pending
 
     def answer(self, pending):
-        self.in_flight.pop(pending.request.id).done = True
+        self.in_flight.pop(pending.request.id).state = State.DONE
 
     def fail(self, pending):
         self.answer(pending)
@@ -92,7 +93,7 @@ class Loop:
         for check in self.checks:
             arrives_at = check.started_at + self.latency_s[check.node]
             if not check.done and arrives_at <= self.now:
-                check.done, check.reply = True, PASSED
+                check.state, check.reply = State.DONE, PASSED
                 check.finished_at = arrives_at if arrives_at <= stopped_at else self.now
         self.detector.on_sweep(self.in_flight, self.now, WALL_MS)
 
@@ -194,7 +195,7 @@ def test_check_that_takes_exactly_the_limit_is_prompt(loop):
     loop.send()
     loop.sweep(2)
     [check] = loop.checks_of("n1")
-    check.done, check.reply, check.started_at, check.finished_at = True, PASSED, 0.0, 0.1
+    check.state, check.reply, check.started_at, check.finished_at = State.DONE, PASSED, 0.0, 0.1
     loop.sweep(6)
     assert loop.is_slow
 
