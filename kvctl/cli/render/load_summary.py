@@ -13,7 +13,7 @@ from kvctl.errors import ExitCode, KvctlError, exit_code_of
 from kvctl.terminal.streams import print_error
 from kvctl.text.plural import pluralize
 from kvctl.transfer.formats.key_template import TEMPLATE_HINT
-from kvctl.transfer.formats.reader_types import InputEntry, InputReport
+from kvctl.transfer.formats.reader_types import InputEntry, InputReport, quote_names
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.repeated_keys import KeyCollisions
@@ -134,6 +134,12 @@ class LoadReporter:
         """Print the readers' warnings."""
         for name in sorted(self.input.ignored_fields):
             self._out.warn(f"ignored unknown field {name!r} in some records")
+        if names := sorted(self.input.unapplied_expiry):
+            self._out.warn(
+                f"did not apply {quote_names(names)} as an expiry",
+                hint="to make the records expire, add `expires_ms`, a Unix time in milliseconds; "
+                "to silence this warning, pass --ignore-ttl",
+            )
 
 
 @contextmanager

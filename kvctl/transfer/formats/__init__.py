@@ -6,7 +6,7 @@
   that describe its value, with `expiry_fields` for its expiry.
 * `json_input` chooses among the JSON formats: `jsonl` (kvctl's own records), `json_objects`
   (`--key`, looked up by `json_path`), `json_map` (one object of keys and values), `json_tables`
-  (pandas) and `etcd_consul_input` (etcd and Consul).
+  (pandas) and `etcd_consul_input` (etcd and Consul). `dynamodb_items` unwraps DynamoDB's types.
 * `csv_input` reads tables, whose rows come from `quoting` (CSV and TSV, with `cassandra_csv` for
   cqlsh and DSBulk) or `text_table` (drawn with rules, and cut by `table_cells`). `csv_layout` finds
   the header and columns. `quoting_doubts` rejects the rows that have a second reading, and

@@ -240,13 +240,16 @@ class _Table:
         self._ignore_ttl = options.ignore_ttl
         self._dump = _find_dump_columns(self._names, options)
         self._attributes = self._find_attributes(is_decoded=False)
-        self._attributes_of_dumped = self._find_attributes(is_decoded=True)
+        is_dumped_value = self._dump is not None and self._value == self._dump.value
+        self._attributes_of_dumped = self._find_attributes(is_decoded=is_dumped_value)
         self._attribute_columns = {name: self._names.index(name) for name in self._attributes.names}
         report.format = {"": "table", "\t": "tsv"}.get(start.delimiter, "csv")
         report.header = start.has_header
         report.key_column = self.key_index + 1
         report.value_column = None if self._value is None else self._value + 1
         report.description = self._describe(start)
+        if not options.ignore_ttl:
+            report.unapplied_expiry.update(self._attributes.unapplied_expiry)
 
     @property
     def loaded_columns(self) -> set[int]:

@@ -24,14 +24,16 @@ PLAUSIBLE_MS_MIN = 978_307_200_000
 """The start of 2001. A smaller number is a duration, or a Unix time in seconds."""
 IGNORE_TTL_HINT = "pass --ignore-ttl to store such records permanently"
 _SUBJECT = "key|value|record|item|entry|cache|session"
-_EXPIRY = "p?ttl|timetolive|expir(?:es?|y|ation)"
-_QUALIFIER = (
-    "at|in|after|time|stamp|ts|unix|epoch|utc|left|remaining|m?s|millis|"
-    "(?:milli)?sec(?:ond)?s?|min(?:ute)?s?|hours?|days?"
-)
+_EXPIRES = "expir(?:es?|y|ation)"
+_EXPIRY = f"p?ttl|timetolive|{_EXPIRES}"
+_INSTANT = "at|time|stamp|ts|unix|epoch|utc"
+_UNIT = "m?s|millis|(?:milli)?sec(?:ond)?s?|min(?:ute)?s?|hours?|days?"
+_QUALIFIER = f"in|after|left|remaining|{_INSTANT}|{_UNIT}"
 _NAME = re.compile(f"(?:{_SUBJECT})?(?:{_EXPIRY})(?:{_EXPIRY}|{_QUALIFIER}){{0,3}}")
 """A name without separators. Another subject, as in `passport_expiry`, is not the record."""
 _DATE_NAME = re.compile(f"(?:{_EXPIRY})(?:on|date(?:time)?)")
+_INSTANT_NAME = re.compile(f"(?:{_SUBJECT})?(?:{_EXPIRES})(?:(?:{_INSTANT})+(?:{_UNIT})?)?")
+"""A unit alone, as in `expiry_days`, makes the name that of a duration."""
 _NEVER = ("", "0", "-1", "false", "never", "none", "null")
 """The ways in which other stores say that a key does not expire."""
 
@@ -44,6 +46,11 @@ def is_expiry_field(name: str) -> bool:
 def is_expiry_date_field(name: str) -> bool:
     """Return True for a name such as `expiry_date`, which a product or a card can have too."""
     return bool(_DATE_NAME.fullmatch(join_words(name)))
+
+
+def is_expiry_instant_field(name: str) -> bool:
+    """Return True for a name such as `expiry` or `expires_at`, which does not imply a duration."""
+    return is_expiry_field(name) and bool(_INSTANT_NAME.fullmatch(join_words(name)))
 
 
 def read_expiry(key: str, fields: Mapping[str, str], *, ignore_ttl: bool) -> tuple[int, ...]:

@@ -137,7 +137,7 @@ def _object_entries(
     key = options.key or DEFAULT_KEY
 
     def parse(text: bytes) -> _Records:
-        return [parse_object(text, key, options.value, options)]
+        return [parse_object(text, key, options.value, options, report)]
 
     for line, text in texts:
         [entry] = _entries([(line, text)], parse)
@@ -220,7 +220,8 @@ def _table_entries(
     _describe(report, table.description, key, value)
     for label, row in table.rows:
         try:
-            yield InputEntry(line, len(row), parse_object(bytes(row), key, value, options, label))
+            record = parse_object(bytes(row), key, value, options, report, label=label)
+            yield InputEntry(line, len(row), record)
         except InvalidRequestError as error:
             yield InputEntry(line, len(row), error)
 

@@ -2,12 +2,21 @@
 
 import msgspec
 
+from kvctl.transfer.formats import dynamodb_items
 from kvctl.transfer.formats.etcd_consul_input import find_pair_exporter
 from kvctl.transfer.formats.json_path import enclosing_objects, field_hint, find_field, members
 from kvctl.transfer.formats.json_tables import INDEX
-from kvctl.transfer.formats.jsonl import Fields, key_text, parse_fields, typed_content, value_text
+from kvctl.transfer.formats.jsonl import (
+    Fields,
+    from_base64,
+    key_text,
+    parse_fields,
+    typed_content,
+    value_text,
+)
 from kvctl.transfer.formats.key_template import KeyTemplate
 from kvctl.transfer.formats.reader_types import (
+    InputReport,
     LoadedRecord,
     ReadOptions,
     RefusedRecordError,
@@ -33,6 +42,8 @@ def parse_object(
     template: KeyTemplate,
     value_field: str | None,
     options: ReadOptions,
+    report: InputReport,
+    *,
     label: msgspec.Raw | None = None,
 ) -> LoadedRecord:
     """Return the record for one object. Without `value_field`, the value is the object itself.
@@ -44,24 +55,58 @@ def parse_object(
     if label is not None:
         fields.setdefault(INDEX, label)
     key = template.render([_key_part(fields, path, template) for path in template.fields])
-    value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
-    if value is None:
-        raise RefusedRecordError(key, "the record has no value")
-    record = LoadedRecord(key, (value.encode(),))
-    if not value_field:
-        if options.format == "auto" and template.option == "--key-template" and _is_dumped(fields):
-            raise _dump_error(key)
-        return record
-    path = enclosing_objects(fields, value_field)
+    if value_field:
+        return _read_field(key, fields, template, value_field, options, report=report)
+    record = LoadedRecord(key, (_value(key, text.strip()),))
+    if options.format == "auto" and template.option == "--key-template" and _is_dumped(fields):
+        raise _dump_error(key)
+    return record
+
+
+def _read_field(
+    key: str,
+    fields: Fields,
+    template: KeyTemplate,
+    value_field: str,
+    options: ReadOptions,
+    *,
+    report: InputReport,
+) -> LoadedRecord:
+    """Return the record for one field, with the attributes of each object around it."""
+    raw, path = _field(fields, value_field, "--value"), enclosing_objects(fields, value_field)
+    outer, in_item = dynamodb_items.split_at_item(path) if options.format == "auto" else (path, [])
+    key_names, is_binary = template.fields, False
+    if in_item:
+        path = outer + dynamodb_items.without_descriptors(in_item)
+        raw = dynamodb_items.unwrap(_field(*path[-1], "--value"))
+        key_names += tuple(map(dynamodb_items.attribute_name, template.fields))
+        is_binary = dynamodb_items.is_binary(in_item)
+    value = _value(key, raw)
+    record = LoadedRecord(key, (from_base64(key, value.decode(), "value") if is_binary else value,))
     if options.format == "auto" and not _FORMAT_FIELDS.isdisjoint(fields):
         _reject_partial_record(key, *path[0])
-    for depth, (enclosing, name) in enumerate(reversed(path)):
-        # An outer object's expiry covers all that it contains, but its encoding does not.
+    for depth, (enclosing, name) in reversed([*enumerate(path)]):
         found = find_attributes(
-            tuple(enclosing), key=template.fields, value=name, is_decoded=depth > 0
+            tuple(enclosing),
+            key=key_names,
+            value=name,
+            inner_value=path[-1][1] if depth < len(path) - 1 else "",
+            is_decoded=is_binary,
         )
-        record = apply_attributes(found, record, enclosing, options)
+        attributes = {name: enclosing[name] for name in found.names}
+        if depth >= len(outer):
+            attributes = {name: dynamodb_items.unwrap(raw) for name, raw in attributes.items()}
+        record = apply_attributes(found, record, attributes, options)
+        if not options.ignore_ttl:
+            report.unapplied_expiry.update(found.unapplied_expiry)
     return record
+
+
+def _value(key: str, raw: bytes | msgspec.Raw) -> bytes:
+    text = value_text(raw)
+    if text is None:
+        raise RefusedRecordError(key, "the record has no value")
+    return text.encode()
 
 
 def apply_attributes(

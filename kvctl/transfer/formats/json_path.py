@@ -14,6 +14,13 @@ _LISTED_DEPTH_MAX = 4
 _LISTED_PATHS_MAX = 100
 _list_decoder = msgspec.json.Decoder(list[msgspec.Raw])
 
+FieldPath = list[tuple[Fields, str]]
+"""Each object on the way to a field, with the name that leads on from it."""
+
+
+def to_raw(value: object) -> msgspec.Raw:
+    return msgspec.Raw(msgspec.json.encode(value))
+
 
 def is_object(raw: msgspec.Raw) -> bool:
     return memoryview(raw)[0] == ord("{")
@@ -52,8 +59,8 @@ def find_field(fields: Fields, path: str) -> msgspec.Raw | None:
     return found
 
 
-def enclosing_objects(fields: Fields, path: str) -> list[tuple[Fields, str]]:
-    """Return each object on the way to an existing field, with the name that leads on from it."""
+def enclosing_objects(fields: Fields, path: str) -> FieldPath:
+    """Return the steps of the dot-separated path to an existing field."""
     end = len(path)
     while _member(fields, path) is None and (end := path.rfind(".", 0, end)) >= 0:
         name, rest = path[:end], path[end + 1 :]

@@ -23,6 +23,7 @@ from kvctl.transfer.formats.json_path import (
     is_scalar,
     members,
     parse_list,
+    to_raw,
 )
 from kvctl.transfer.formats.jsonl import Fields, parse_fields, value_text
 from kvctl.transfer.formats.reader_types import quote_text
@@ -106,10 +107,6 @@ def _table(description: str, rows: Iterator[LabeledRow], *, is_certain: bool) ->
     return JsonTable(description, row, columns, chain([first], rows), is_certain)
 
 
-def _encode(value: object) -> msgspec.Raw:
-    return msgspec.Raw(msgspec.json.encode(value))
-
-
 def _is_default_index(labels: Fields) -> bool:
     """Return True if the labels are the row numbers from 0, in any order."""
     return all(str(number) in labels for number in range(len(labels)))
@@ -132,7 +129,7 @@ def _split_table(fields: Fields) -> JsonTable | None:
     ):
         return None
     rows = (
-        _encode(dict(zip(names, [row] if is_series else parse_list(row), strict=True)))
+        to_raw(dict(zip(names, [row] if is_series else parse_list(row), strict=True)))
         for row in data
     )
     labeled = zip(labels or repeat(None), rows, strict=False)
@@ -160,7 +157,7 @@ def _listed_table(fields: Fields, name: str) -> JsonTable | None:
 def _row_table(fields: Fields) -> JsonTable | None:
     if not all(map(is_object, fields.values())):
         return None
-    rows = ((_encode(label), row) for label, row in fields.items())
+    rows = ((to_raw(label), row) for label, row in fields.items())
     return _table("a table with one member per row", rows, is_certain=False)
 
 
@@ -182,7 +179,7 @@ def _column_table(fields: Fields, *, is_requested: bool) -> JsonTable | None:
         labels = labels or column
     is_certain = _is_default_index(labels) and any(map(_has_one_scalar_type, columns.values()))
     rows = (
-        (_encode(label), _encode({name: column[label] for name, column in columns.items()}))
+        (to_raw(label), to_raw({name: column[label] for name, column in columns.items()}))
         for label in labels
     )
     return _table("a table with one member per column", rows, is_certain=is_certain)

@@ -143,6 +143,8 @@ class InputReport:
     key_column: int | None = None
     value_column: int | None = None
     ignored_fields: set[str] = field(default_factory=set)
+    unapplied_expiry: set[str] = field(default_factory=set)
+    """The fields such as `expiry` that were read as data, unless `--ignore-ttl` asked for that."""
     next_page_field: str = ""
     """The field with which the input's last page says that its source has more records, if any."""
 

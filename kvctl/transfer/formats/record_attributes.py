@@ -5,9 +5,12 @@ found that field by its name or `--value` selected it. So the choice of a key or
 nothing else about a record: an attribute is applied, or the record is rejected. If the whole row or
 object is the value, its fields are data, and the record has no attributes.
 
-An encoding describes the field named `value`, or else the only one with a name such as `content`.
-Without either, it could describe any field, so a record is rejected if the selected one is valid
-base64.
+Any other field that the user did not select is data:
+
+* A bare `encoding` describes the field named `value`, or else the one with a name such as
+  `content`. Any other field needs a marker that names it, such as `avatar_encoding`.
+* A time such as `expiry` describes the field named `value`. Beside any other, it may be that of a
+  product or an option, so it is only reported. `expires_ms` and durations describe any value.
 """
 
 import re
@@ -20,6 +23,7 @@ from kvctl.transfer.formats.expiry_fields import (
     EXPIRES_MS,
     is_expiry_date_field,
     is_expiry_field,
+    is_expiry_instant_field,
     read_expiry,
 )
 from kvctl.transfer.formats.jsonl import from_base64
@@ -34,8 +38,11 @@ from kvctl.transfer.formats.reader_types import (
 VALUE_FIELDS = ("value", "expiring_value")
 """The names of a plain value in kvctl's own records."""
 _CONTENT_FIELDS = ("content", "data", "body", "payload")
-_ENCODING_NAME = re.compile("(?:value|content)?enc(?:oding)?")
-_BASE64_FLAG_NAME = re.compile("(?:is)?base64(?:encoded)?")
+_ENCODING = "enc(?:oding)?"
+_BASE64_FLAG = "(?:is)?base64(?:encoded)?"
+_BARE_MARKER = re.compile(f"(?:value|content)?{_ENCODING}|{_BASE64_FLAG}")
+_MARKER_SUFFIX = re.compile(f"{_ENCODING}|{_BASE64_FLAG}")
+_FLAG_NAME = re.compile(f".*{_BASE64_FLAG}")
 _TRUE = ("true", "t", "1", "1.0", "yes")
 
 
@@ -44,8 +51,10 @@ class Attributes(NamedTuple):
 
     expiry: tuple[str, ...]
     encoding: tuple[str, ...]
-    is_encoding_certain: bool
-    """False if `encoding` could describe a field other than the value."""
+    ambiguous_encoding: tuple[str, ...]
+    """The markers in `encoding` that could describe a field other than the value."""
+    unapplied_expiry: tuple[str, ...]
+    """The fields that are read as data, although they may say when the record expires."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -83,7 +92,7 @@ class Attributes(NamedTuple):
                 f"the field {quote_text(marker)} cannot apply to siblings, a counter or a set",
                 'remove it, and set `"enc": "base64"` on each encoded sibling or set',
             )
-        if self.is_encoding_certain:
+        if marker not in self.ambiguous_encoding:
             return record._replace(versions=(from_base64(key, text, "value"),))
         if _is_base64(text):
             raise RefusedRecordError(
@@ -97,38 +106,59 @@ class Attributes(NamedTuple):
 
 @lru_cache(maxsize=256)
 def find_attributes(
-    names: tuple[str, ...], *, key: tuple[str, ...], value: str, is_decoded: bool = False
+    names: tuple[str, ...],
+    *,
+    key: tuple[str, ...],
+    value: str,
+    inner_value: str = "",
+    is_decoded: bool = False,
 ) -> Attributes:
     """Return the attributes among `names`, given the fields of the key and the value.
 
-    `is_decoded` is True if the reader has already applied the `enc` of a dump.
+    If the field `value` only contains the value, `inner_value` names the value's own field. An
+    outer object's expiry covers all that it contains, but its encoding does not. `is_decoded` is
+    True if the reader has already decoded the value.
     """
     value = normalize_name(value)
     selected = {value} | ({*map(normalize_name, key)} - {EXPIRES_MS})
     others = [name for name in names if normalize_name(name) not in selected]
-    expiry = [*filter(is_expiry_field, others)]
-    if value in VALUE_FIELDS:
-        expiry += filter(is_expiry_date_field, others)
-    present = {*map(normalize_name, names)}
-    described = (
-        {value} & {*VALUE_FIELDS} or present & {*VALUE_FIELDS} or present & {*_CONTENT_FIELDS}
-    )
-    may_be_encoded = not is_decoded and (value in described or not described)
+    expiry = [*filter(is_expiry_field, others), *filter(is_expiry_date_field, others)]
+    unapplied: list[str] = []
+    if value not in VALUE_FIELDS:
+        unapplied += filter(is_expiry_date_field, others)
+        if normalize_name(inner_value) not in VALUE_FIELDS:
+            unapplied += filter(is_expiry_instant_field, others)
+    markers = [] if is_decoded or inner_value else others
+    named = [name for name in markers if _is_marker_of(value, name)]
+    described = _described_by_bare_marker(names, value)
+    bare = [
+        name
+        for name in markers
+        if value in described and name not in named and _BARE_MARKER.fullmatch(join_words(name))
+    ]
     return Attributes(
-        tuple(expiry),
-        tuple(filter(_is_encoding_field, others)) if may_be_encoded else (),
-        is_encoding_certain=described == {value},
+        expiry=tuple(name for name in expiry if name not in unapplied),
+        encoding=(*named, *bare),
+        ambiguous_encoding=tuple(bare) if len(described) > 1 else (),
+        unapplied_expiry=tuple(unapplied),
     )
 
 
-def _is_encoding_field(name: str) -> bool:
-    joined = join_words(name)
-    return bool(_ENCODING_NAME.fullmatch(joined) or _BASE64_FLAG_NAME.fullmatch(joined))
+def _described_by_bare_marker(names: tuple[str, ...], value: str) -> set[str]:
+    present = {*map(normalize_name, names)}
+    return {value} & {*VALUE_FIELDS} or present & {*VALUE_FIELDS} or present & {*_CONTENT_FIELDS}
+
+
+def _is_marker_of(field: str, name: str) -> bool:
+    """Return True for a marker that names `field`, as `payload_encoding` names `payload`."""
+    prefix, joined = join_words(field), join_words(name)
+    is_prefixed = bool(prefix) and joined.startswith(prefix)
+    return is_prefixed and bool(_MARKER_SUFFIX.fullmatch(joined, len(prefix)))
 
 
 def _says_base64(name: str, text: str) -> bool:
     text = text.strip().lower()
-    return text in _TRUE if _BASE64_FLAG_NAME.fullmatch(join_words(name)) else text == "base64"
+    return text in _TRUE if _FLAG_NAME.fullmatch(join_words(name)) else text == "base64"
 
 
 def _is_base64(text: str) -> bool:

@@ -109,3 +109,25 @@ def test_the_fields_of_a_whole_row_are_data(
     outcome = kvctl("load", "-q", "--key=id", stdin=content)
     assert (outcome.code, outcome.stderr, expiry_times(simulated)) == (0, "", {"a": None})
     assert simulated.values("a") == [b'{"id":"a","ttl":"60","expires_ms":"5"}']
+
+
+@pytest.mark.parametrize(
+    ("content", "name"),
+    [
+        (b"sku,name,price,expiry\na,tea,3,2031-01-02\nb,milk,1,2020-01-02\n", "expiry"),
+        (
+            b'{"sku":"a","name":"call","expiration":"2031-01-17"}'
+            b'{"sku":"b","name":"put","expiration":"2020-01-17"}',
+            "expiration",
+        ),
+    ],
+)
+def test_a_time_beside_a_chosen_column_is_data_and_is_reported_once(
+    content: bytes, name: str, kvctl: Command, simulated: SimulatedStore
+) -> None:
+    load = ("load", "-q", "--key", "sku", "--value", "name")
+    outcome = kvctl(*load, stdin=content)
+    assert (outcome.code, expiry_times(simulated)) == (0, {"a": None, "b": None})
+    assert outcome.stderr.count(f"did not apply {name!r} as an expiry") == 1
+    outcome = kvctl(*load, "--ignore-ttl", stdin=content)
+    assert (outcome.code, outcome.stderr) == (0, "")

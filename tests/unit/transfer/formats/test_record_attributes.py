@@ -23,6 +23,8 @@ from kvctl_node.errors import InvalidRequestError
 from tests.cli.fake_client import stored_object
 
 LATER_MS = 4_102_444_800_000
+DURATIONS = ("Expires In", "cache-ttl", "expiry_days", "expire_after_seconds", "expiry_time_left")
+TIMES = ("expiry", "Expiration", "expires", "expires_at", "expiresAtMs", "session_expiry_timestamp")
 OPTIONS = {
     "--key": "key_name",
     "--key-template": "key_template",
@@ -148,13 +150,50 @@ def test_a_ttl_by_any_name_rejects_its_record(
     write: Callable[[Document], bytes], line: str
 ) -> None:
     document = {"key": "k", "value": "v", "note": "v"}
-    for name in ("ttl", "expiration_ttl", "time_to_live", "TimeToLive", "Expires In", "cache-ttl"):
+    for name in ("ttl", "expiration_ttl", "time_to_live", "TimeToLive", *DURATIONS):
         content = write(document | {name: 60})
         [rejected] = read(content, line)
         assert repr(name) in str(rejected)
         assert read(content, line, ignore_ttl=True) == [LoadedRecord("k", (b"v",))]
     for name in ("passport_expiry", "bottle", "expired", "ttl_policy"):
         assert read(write(document | {name: 60}), line) == [LoadedRecord("k", (b"v",))]
+
+
+@pytest.mark.parametrize("write", [as_lines, as_columns, as_data_frame])
+@pytest.mark.parametrize("name", [*TIMES, "expiry_date"])
+def test_a_time_describes_only_the_field_named_value(
+    write: Callable[[Document], bytes], name: str
+) -> None:
+    document = {"key": "k", "value": "v", "note": "n", name: "2031-01-02"}
+    assert repr(name) in str(*read(write(document), "--value value"))
+    assert read(write(document), "--value note") == [LoadedRecord("k", (b"n",))]
+    loaded = read(write(document | {"expires_ms": LATER_MS}), "--value note")
+    assert loaded == [LoadedRecord("k", (b"n",), (LATER_MS,))]
+
+
+@pytest.mark.parametrize(
+    ("name", "path", "is_loaded"),
+    [
+        ("expires_at", "row.value", False),
+        ("expires_at", "value.note", False),
+        ("expires_at", "row.note", True),
+        ("expiry_date", "row.value", True),
+        ("ttl", "row.note", False),
+    ],
+)
+def test_an_outer_time_describes_only_a_field_named_value(
+    name: str, path: str, is_loaded: bool
+) -> None:
+    inner = {"value": "v", "note": "v"}
+    [loaded] = read(
+        as_lines({"key": "k", "row": inner, "value": inner, name: 9}), f"--value {path}"
+    )
+    assert (loaded == LoadedRecord("k", (b"v",))) == is_loaded
+
+
+def test_a_bare_encoding_does_not_name_a_column_without_a_name() -> None:
+    loaded = read(b"id,,encoding\nk,main,base64\n", "--key id --value 2")
+    assert loaded == [LoadedRecord("k", (b"main",))]
 
 
 @pytest.mark.parametrize("write", [as_lines, as_columns])
@@ -176,7 +215,28 @@ def test_a_ttl_by_any_name_rejects_its_record(
         ({"key": "k", "value": "v", "expiry_date": "2031-01-02"}, "--value value", None),
         ({"key": "k", "ttl": 60}, "--value ttl", b"60"),
         ({"ttl": "k", "value": "v"}, "--key ttl --value value", b"v"),
-        ({"key": "k", "img": "aGk=", "enc": "base64"}, "--value img", None),
+        ({"key": "k", "img": "aGk=", "enc": "base64"}, "--value img", b"aGk="),
+        (
+            {"id": "k", "filename": "main", "encoding": "base64"},
+            "--key id --value filename",
+            b"main",
+        ),
+        ({"key": "k", "payload": "aGk=", "payload_encoding": "base64"}, "--value payload", b"hi"),
+        ({"key": "k", "payload": "aGk=", "payload_encoding": "string"}, "--value payload", b"aGk="),
+        ({"key": "k", "my_img": "aGk=", "myImgBase64": True}, "--value my_img", b"hi"),
+        ({"key": "k", "img": "a.png", "img_enc": "base64"}, "--value img", None),
+        ({"key": "k", "n": "main", "payload_encoding": "base64"}, "--value n", b"main"),
+        ({"key": "k", "n": "main", "x_encoding": "base64"}, "--value n", b"main"),
+        (
+            {"key": "k", "data": "aGk=", "body": "", "enc": "base64", "data_enc": "base64"},
+            "--value data",
+            b"hi",
+        ),
+        (
+            {"key": "k", "value": "v", "enc": "utf-8", "img": "aGk=", "img_enc": "base64"},
+            "--value img",
+            b"hi",
+        ),
         ({"key": "k", "value": "not base64", "base64": True}, "", None),
     ],
 )
