@@ -1,7 +1,6 @@
 """The entry point of `kvctl` and `python -m kvctl`."""
 
 import gc
-import os
 import signal
 import sys
 
@@ -13,29 +12,6 @@ _WINDOWS_ERROR = (
     "error: kvctl does not run on native Windows\n"
     "hint: run `wsl --install` to set up WSL 2, and install kvctl there\n"
 )
-
-
-def reserve_closed_streams() -> None:
-    """Reserve the file descriptors of any standard streams that the parent process closed.
-
-    Otherwise the next file or socket would reuse the descriptor and receive output meant for
-    stdout. /dev/null is opened in the wrong direction, so reading stdin or writing stdout fails. A
-    closed stream is therefore not mistaken for empty input or for delivered output.
-    """
-    for descriptor, name, flags in (
-        (0, "stdin", os.O_WRONLY),
-        (1, "stdout", os.O_RDONLY),
-        (2, "stderr", os.O_WRONLY),
-    ):
-        if getattr(sys, name) is None:
-            opened = os.open(os.devnull, flags)
-            if opened != descriptor:
-                os.dup2(opened, descriptor)
-                os.close(opened)
-            mode = "r" if name == "stdin" else "w"
-            # Python creates no stream object for a closed descriptor, so create one here.
-            stream = os.fdopen(descriptor, mode, encoding="utf-8", errors="surrogateescape")
-            setattr(sys, name, stream)
 
 
 def reraise_interrupt(unraisable: sys.UnraisableHookArgs) -> None:
@@ -56,12 +32,14 @@ def main() -> None:
     if sys.platform == "win32":
         sys.stderr.write(_WINDOWS_ERROR)
         sys.exit(_USAGE)
-    reserve_closed_streams()
     # If the parent ignored SIGCHLD, every child process would appear to exit with code 0.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     sys.unraisablehook = reraise_interrupt
     gc.disable()
     try:
+        from kvctl.terminal.blocking_streams import open_standard_streams  # noqa: PLC0415
+
+        open_standard_streams()
         from kvctl.cli.app import main as run  # noqa: PLC0415 - may be interrupted
         from kvctl.terminal.display import use_locale_encoding  # noqa: PLC0415
 

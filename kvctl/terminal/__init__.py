@@ -1,6 +1,7 @@
 """Terminal input and output for commands.
 
 * `output`: prints results in the format selected with `-o`.
+* `blocking_streams`: opens the standard streams, which wait even for a non-blocking pipe.
 * `streams`: accesses the standard streams and handles closed pipes.
 * `stderr_relay`: prints the messages of a program that kvctl runs.
 * `controlling_terminal`: restores the terminal's modes after such a program is interrupted.

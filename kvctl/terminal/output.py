@@ -203,11 +203,7 @@ class Output:
     def _write_now(self, data: bytes) -> None:
         stream = sys.stdout.buffer
         try:
-            written = stream.write(data)
-            # With `PYTHONUNBUFFERED`, a signal or a full disk can cut a write short.
-            while written and written < len(data):
-                data = data[written:]
-                written = stream.write(data)
+            stream.write(data)
             stream.flush()
         except BrokenPipeError as error:
             silence_stdout()

@@ -49,7 +49,7 @@ def has_stdin() -> bool:
         mode = fcntl.fcntl(sys.stdin.fileno(), fcntl.F_GETFL) & os.O_ACCMODE
     except io.UnsupportedOperation:  # The calling program replaced stdin with a non-file object.
         mode = os.O_RDONLY
-    # For write-only stdin, see `kvctl.__main__.reserve_closed_streams`.
+    # For write-only stdin, see `kvctl.terminal.blocking_streams`.
     return mode != os.O_WRONLY and not sys.stdin.isatty()
 
 
