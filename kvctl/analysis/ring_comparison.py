@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.schemas.cluster import RingComparisonDocument, SchemeDocument
+from kvctl.schemas.cluster import RingComparisonDocument, Scheme, SchemeDocument
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.quota import compute_quotas
 from kvctl_node.topology.cluster_map import ClusterMap
@@ -68,9 +68,11 @@ class _Slice(NamedTuple):
 class _Figures(NamedTuple):
     """The results for one scheme. See `SchemeDocument`."""
 
-    fullest: float
-    emptiest: float
+    loads: tuple[float, ...]
     moved: float
+
+    def to_document(self, scheme: Scheme, tokens: int | None = None) -> SchemeDocument:
+        return SchemeDocument(scheme, tokens, self.loads[0], self.loads[-1], self.moved, self.loads)
 
 
 def compare_schemes(topology: ClusterMap, joiner: RingNode) -> RingComparisonDocument:
@@ -92,7 +94,7 @@ def compare_schemes(topology: ClusterMap, joiner: RingNode) -> RingComparisonDoc
                 held[name] += size
             moved += size * len({*after}.difference(before))
         loads = [held[name] / share for name, share in ideal.items()]
-        return _Figures(max(loads), min(loads), moved / n_after)
+        return _Figures(tuple(sorted(loads, reverse=True)), moved / n_after)
 
     def average_ring(tokens: int) -> _Figures:
         rng = Random(tokens)
@@ -100,7 +102,8 @@ def compare_schemes(topology: ClusterMap, joiner: RingNode) -> RingComparisonDoc
             measure(chain.from_iterable(_ring_slices(join, tokens, rng) for join in joins))
             for _ in range(math.ceil(_TOKENS_PER_AVERAGE / (tokens * len(ideal_after))))
         ]
-        return _Figures(*map(fmean, zip(*placements, strict=True)))
+        loads, moved = zip(*placements, strict=True)
+        return _Figures(tuple(map(fmean, zip(*loads, strict=True))), fmean(moved))
 
     modulo = measure(chain.from_iterable(map(_modulo_slices, joins)))
     gained = sum(max(0.0, share - ideal.get(name, 0.0)) for name, share in ideal_after.items())
@@ -110,10 +113,10 @@ def compare_schemes(topology: ClusterMap, joiner: RingNode) -> RingComparisonDoc
         n_after=n_after,
         dc=joiner.dc or None,
         schemes=(
-            SchemeDocument("modulo", None, *modulo),
-            *(SchemeDocument("ring", tokens, *average_ring(tokens)) for tokens in TOKENS_PER_NODE),
-            SchemeDocument("kvctl", None, *measure(_table_slices(plan))),
-            SchemeDocument("ideal", None, 1.0, 1.0, gained / n_after),
+            modulo.to_document("modulo"),
+            *(average_ring(tokens).to_document("ring", tokens) for tokens in TOKENS_PER_NODE),
+            measure(_table_slices(plan)).to_document("kvctl"),
+            _Figures((1.0,) * len(ideal), gained / n_after).to_document("ideal"),
         ),
     )
 

@@ -41,7 +41,7 @@ class _StaleReads(NamedTuple):
 
 
 _STALE_READS: dict[StaleCause | None, _StaleReads] = {
-    None: _StaleReads("no", "No read is stale."),
+    None: _StaleReads("no", "Once the nodes have noticed the fault, no read is stale."),
     "no_overlap": _StaleReads("possible: R+W <= N", "Reads can be stale, because R+W <= N."),
     "local_level": _StaleReads(
         "possible: in another DC", "Reads can miss a write from another data center."

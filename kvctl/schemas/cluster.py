@@ -229,10 +229,13 @@ class RingDocument(Document):
     """The keyspace whose replicas are counted. Present only on Cassandra."""
 
 
+Scheme = Literal["modulo", "ring", "kvctl", "ideal"]
+
+
 class SchemeDocument(Document):
     """The balance of one partitioning scheme, and the data that it moves when a node joins."""
 
-    scheme: Literal["modulo", "ring", "kvctl", "ideal"]
+    scheme: Scheme
     tokens: int | None
     """For `ring`, the number of random tokens of a node of average capacity."""
     fullest: float
@@ -241,6 +244,8 @@ class SchemeDocument(Document):
     """The lowest such ratio."""
     moved: float
     """Share of all key copies that the join streams to another node, from 0 to 1."""
+    loads: tuple[float, ...]
+    """Each node's ratio of data to its fair share, from the fullest to the emptiest."""
 
 
 class RingComparisonDocument(Document, kw_only=True):

@@ -5,8 +5,7 @@ from typing import Annotated, Literal
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain
 from kvctl.cli.registration import command
-from kvctl.cli.render.explain import explain_hints
-from kvctl.cli.render.hint_queues import by_reason, show_hints
+from kvctl.cli.render.hint_queues import by_reason, explain_hints, show_hints, summarize_hints
 from kvctl.cluster.hint_states import HintState
 from kvctl.engine.base import Engine
 from kvctl.engine.roles import HintControl
@@ -50,6 +49,8 @@ def hints(
         document = run.engine.hints(timeout_s=run.options.timeout)
     else:
         document = HintControl.of(run.engine).hold_hints(action == "hold")
+    if explain and isinstance(document, HintsDocument):
+        run.out.explain(summarize_hints(document.queues))
     show_hints(run, document, is_query=action is None)
     if action is not None:
         # A node without a process needs no request, because it starts with delivery on.
@@ -80,7 +81,7 @@ def hints(
             "Cassandra does not list the newest hints for an unreachable node until it is back"
         )
     if explain and isinstance(document, HintsDocument):
-        run.out.explain(explain_hints(document))
+        run.out.explain(explain_hints(document.queues))
     if document.silent:
         run.out.warn(
             f"no response from {', '.join(document.silent)}; any hints stored there are not listed"

@@ -10,8 +10,12 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command, prechecks
-from kvctl.cli.render.exchanges import exchange_table, warn_if_interrupted
-from kvctl.cli.render.explain import explain_exchanges
+from kvctl.cli.render.exchanges import (
+    exchange_table,
+    explain_exchanges,
+    summarize_exchanges,
+    warn_if_interrupted,
+)
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.repair_sessions import check_pair
 from kvctl.engine.roles import Repair
@@ -50,14 +54,16 @@ def merkle(
     row = Repair.of(run.engine).compare(one, other, partition, timeout_s=run.wait_timeout_s)
     run.out.ignore_broken_pipe = check  # The exit code is the result.
     rows = [] if row is None else [row]
+    if explain:
+        run.out.explain(summarize_exchanges(rows))
     run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), exchange_table(run, rows))
     if row is None:
         run.out.note(f"{one} and {other} have no token ranges in common")
     if explain:
-        run.out.explain(explain_exchanges(rows))
         if row is not None and row.keys_differing:
             with run.builtin().admin_client() as nodes:
                 run.out.explain(explain_differing_keys(nodes, (one, other), partition))
+        run.out.explain(explain_exchanges(rows))
     code = warn_if_interrupted(run, rows)
     differs = row is not None and (row.keys_differing or row.state == "different")
     return ExitCode.NO if check and differs else code
@@ -82,12 +88,12 @@ def explain_differing_keys(nodes: AdminClient, pair: Pair, partition: int | None
         name = escape_line(key.key.encode())
         if index == 0:
             steps = " > ".join([*position.path, f"key {name}"])
-            yield f"The comparison found {name} by following the hashes that differ: {steps}."
-        for node, clock in zip(pair, key.clocks, strict=True):
-            if clock:
-                yield f"On {node}, the vector clock of key {name} is {clock}."
-            else:
-                yield f"{node} does not have key {name}."
+            yield f"The differing hashes lead to {steps}."
+        sides = (
+            f"{node} has clock {clock}" if clock else f"{node} lacks it"
+            for node, clock in zip(pair, key.clocks, strict=True)
+        )
+        yield f"  {name}: {', and '.join(sides)}"
     if len(found) > EXPLAINED_KEYS_MAX:
         yield "More keys differ; run `kvctl repair` to synchronize them all."
 

@@ -8,8 +8,13 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command, prechecks
-from kvctl.cli.render.exchanges import EXCHANGE_COLUMNS, exchange_table, warn_if_interrupted
-from kvctl.cli.render.explain import explain_exchanges
+from kvctl.cli.render.exchanges import (
+    EXCHANGE_COLUMNS,
+    exchange_table,
+    explain_exchanges,
+    summarize_exchanges,
+    warn_if_interrupted,
+)
 from kvctl.cluster.repair_sessions import check_repair_scope
 from kvctl.engine.repair_progress import (
     INDICATOR_DELAY_S,
@@ -82,6 +87,8 @@ def repair(
 
         report = show_progress if watch else show_overall
         rows = engine.repair(*nodes, dc=dc, timeout_s=run.options.timeout, on_progress=report)
+    if explain:
+        run.out.explain(summarize_exchanges(rows))
     if not watch:
         run.out.action_result(RepairDocument(pairs=rows), exchange_table(run, rows), rows)
     if explain:

@@ -1,17 +1,18 @@
 """`kvctl ring`: show each node's share of the token ring."""
 
+from collections.abc import Iterator
 from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, Keyspace, check_mutually_exclusive
 from kvctl.cli.registration import command, validates
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
-from kvctl.cli.render.explain import explain_ring
 from kvctl.cli.render.ring_comparison import show_comparison
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
+from kvctl.schemas.cluster import RingDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import natural_order
 from kvctl.text.plural import pluralize
@@ -39,7 +40,7 @@ def ring(
     Examples:
       kvctl ring
       kvctl ring --explain            explain how ranges are assigned to nodes
-      kvctl ring --compare            see why kvctl does not use hash mod N
+      kvctl ring --compare            see why kvctl does not use modulo hashing
       kvctl ring -o json | jq '.owners[].share'
     """
     run.engine.inspect_keyspace(keyspace)
@@ -66,10 +67,34 @@ def ring(
         title += f" ({', '.join(f'{dc}: {n}' for dc, n in config.replicas.items())})"
     dcs = config.centers
     rows = sorted(document.owners, key=lambda row: (dcs.get(row.node, ""), natural_order(row.node)))
+    if explain:
+        run.out.explain([summarize_ring(document)])
     run.out.result(document, Table.from_items(rows, columns, title), document.owners)
     warn_of_unavailable_keyspaces(run)
     if explain:
-        run.out.explain(explain_ring(document, n, list(describe_capacity_limits(config))))
+        assert isinstance(snapshot, PartitionedRing)
+        run.out.explain(_explain(snapshot))
+
+
+def summarize_ring(document: RingDocument) -> str:
+    """Say how much the nodes store, and how close that is to their targets."""
+    shares = [owner.share for owner in document.owners]
+    extent = " to ".join(dict.fromkeys(f"{share:.2%}" for share in (min(shares), max(shares))))
+    text = f"Each node owns {extent} of the data"
+    fullest = max(document.owners, key=lambda owner: owner.share - owner.target)
+    if f"{fullest.share:.2%}" == f"{fullest.target:.2%}":
+        return f"{text}, and none is above its target."
+    excess = 100 * (fullest.share - fullest.target)
+    return f"{text}, at most {excess:.2f} percentage points above its target ({fullest.node})."
+
+
+def _explain(snapshot: PartitionedRing) -> Iterator[str]:
+    yield from (f"{limit}." for limit in describe_capacity_limits(snapshot.config))
+    if snapshot.active.moving:
+        yield "Some ranges are still moving; see `kvctl node changes`."
+    yield "A node gets replicas of token ranges (virtual nodes) according to its capacity."
+    yield "It normally coordinates the puts and deletes of the ranges in which it is FIRST."
+    yield "See `kvctl help consistent hashing`."
 
 
 @validates(ring)

@@ -4,11 +4,12 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated
 
+from kvctl.analysis.diagrams.range_strip import DYNAMO_NOTE
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, Keyspace, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
-from kvctl.cli.render.explain import STRIP_WIDTH_MAX, explain_placement
+from kvctl.cli.render.placement import STRIP_WIDTH_MAX, explain_placement, summarize_placement
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
@@ -76,6 +77,8 @@ def where(
             **columns,
             title: lambda placement: separator.join(map(_format_slot, placement.slots or ())),
         }
+    if explain:
+        run.out.explain(map(summarize_placement, placements))
     if run.out.is_json:
         for placement in placements:
             run.out.json_line(placement)
@@ -107,6 +110,7 @@ def _explain_placements(run: Invocation, snapshot: Ring, keys: Sequence[bytes]) 
             width=terminal_width(sys.stderr) or STRIP_WIDTH_MAX,
         )
         run.out.explain(sentences)
+    run.out.explain([DYNAMO_NOTE, "See `kvctl help consistent hashing`."])
 
 
 def _note_unused_fallbacks(run: Invocation, placements: Sequence[PlaceDocument]) -> None:

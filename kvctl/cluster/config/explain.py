@@ -234,7 +234,7 @@ def _reads_see_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
     if not overlap:
         text = f"Reads can be stale, because R+W = {r + w} <= N = {n}. {MISSED_WRITE}"
     elif mode == "strict":
-        text = f"Reads see every acknowledged write, because R+W = {r + w} > N = {n}."
+        text = f"Reads see every acknowledged write (R+W = {r + w} > N = {n})."
     else:
         condition = "if the client can reach a quorum of primary replicas"
         text = f"Reads see acknowledged writes (R+W = {r + w} > N = {n}) {condition} each time."

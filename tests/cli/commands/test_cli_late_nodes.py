@@ -129,15 +129,11 @@ def test_where_suggests_fallback_nodes_only_for_a_replica_that_does_not_respond(
 
 
 @pytest.mark.parametrize(("state", "is_late"), [({}, False), ({"n2": LATE}, True)])
-@pytest.mark.parametrize("setting", ["mode=sloppy", "mode=strict"])
-def test_gossip_explains_lateness_and_fallback_nodes_only_where_they_apply(
-    monkeypatch: pytest.MonkeyPatch, setting: str, state: dict[str, PeerSnapshot], is_late: bool
+def test_gossip_explains_lateness_only_where_it_applies(
+    monkeypatch: pytest.MonkeyPatch, state: dict[str, PeerSnapshot], is_late: bool
 ) -> None:
-    measuring(engine := cluster(setting), **state)
+    measuring(engine := cluster(), **state)
     engine.capabilities |= {Capability.EXPLAIN}
     monkeypatch.setattr(Invocation, "builtin", Mock())
     monkeypatch.setattr("kvctl.cli.commands.gossip.read_suspicion_events", Mock(return_value={}))
-    text = kvctl(engine, "gossip", "--explain").stderr
-    assert ("replica timeout" in text) == is_late
-    assert ("after `late` is the round trip" in text) == is_late
-    assert ("No fallback node replaces" in text) == (is_late and setting == "mode=sloppy")
+    assert (N2_IS_LATE in kvctl(engine, "gossip", "--explain").stderr) == is_late

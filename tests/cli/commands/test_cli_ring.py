@@ -1,6 +1,5 @@
 """Tests for `kvctl ring` and `kvctl where`, computed from the cluster's configuration."""
 
-import re
 from unittest.mock import Mock
 
 import pytest
@@ -80,11 +79,16 @@ def test_unknown_node_is_rejected(kvctl: Command) -> None:
 def test_where_explains_the_preference_list(kvctl: Command) -> None:
     document = kvctl("where", "user:1", "-o", "json").document
     stderr = kvctl("where", "user:1", "--explain").stderr
-    primaries, fallbacks = ", ".join(document["primaries"]), ", ".join(document["fallbacks"])
-    token, token_range, table = re.findall(r"^[123]\. .*", stderr, re.MULTILINE)
-    assert "token 0x" in token and f"range {document['partition']}," in token_range
-    assert "table" in table and table.endswith(f": {primaries}.")
+    fallbacks = ", ".join(document["fallbacks"])
+    _, answer, token, *_ = stderr.splitlines()  # The first line says that no node is running.
+    assert answer == "Key 'user:1' belongs on {}, {} and {}.".format(*document["primaries"])
+    assert "token 0x" in token and f"range {document['partition']} " in token
     assert f"clockwise: {fallbacks}." in stderr and "Dynamo takes the next N nodes" in stderr
+
+
+def test_where_states_the_theory_once_for_several_keys(kvctl: Command) -> None:
+    stderr = kvctl("where", "a", "b", "--explain").stderr
+    assert (stderr.count("hashes to"), stderr.count("Dynamo")) == (2, 1)
 
 
 def test_where_explains_what_requests_for_this_key_wait_for(kvctl: Command) -> None:

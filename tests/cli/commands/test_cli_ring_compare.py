@@ -1,5 +1,6 @@
 """Tests of `kvctl ring --compare`, whose row for kvctl must match what a join then moves."""
 
+import re
 from pathlib import Path
 from random import Random
 
@@ -61,11 +62,25 @@ def test_the_table_says_which_rows_are_calculations(kvctl: Command, home: Path) 
         assert kvctl("ring", "--compare", "-o", "json").stderr == ""
         assert kvctl("ring", "--compare", "--explain").code == 2
     rows = dict(line.split("\t", 1) for line in outcome.text.splitlines())
-    assert rows["hash mod N"] == "1.00x\t1.00x\t50.0%"
+    assert rows["hash mod node count"] == "1.00x\t1.00x\t50.0%"
     assert rows["kvctl (this cluster)"] == rows["ideal"] == "1.00x\t1.00x\t16.7%"
     assert "ring, 10 tokens per node" in rows
-    assert "the others are calculations" in outcome.stderr
+    assert "Only the kvctl row is this cluster's" in outcome.stderr
+    assert outcome.stderr.startswith("If a node joins, 17% of the data moves; modulo hashing would")
     assert not any(word in outcome.stderr for word in ("hint", "zones", "ignores", "raises"))
+
+
+@pytest.mark.parametrize(("nodes", "bars"), [(1, 1), (5, 5), (9, 9), (17, 15)])
+def test_each_node_gets_a_bar_fullest_first(
+    kvctl: Command, home: Path, nodes: int, bars: int
+) -> None:
+    config = plain_config(nodes, quorum=QuorumConfig(1, 1, 1))
+    with faulty_store(home, config):
+        _, modulo, one_token, *_ = kvctl("ring", "--compare", "-o", "table").text.splitlines()
+    even, uneven = (re.findall("[▁-█]", row) for row in (modulo, one_token))
+    assert len(even) == len(uneven) == bars * (2 if nodes <= 5 else 1)
+    assert len(set(even)) == 1 and uneven == sorted(uneven, reverse=True)
+    assert (uneven[0], uneven[-1] < even[0]) == ("█", nodes > 1)
 
 
 def test_the_notes_explain_an_unusual_cluster(kvctl: Command, home: Path) -> None:

@@ -4,19 +4,20 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.cli.commands.gossip import (
-    describe_suspicion_times,
-    explain_suspicion_causes,
-    read_suspicion_events,
-)
-from kvctl.cli.render.explain import (
-    explain_exchanges,
-    explain_gossip,
-    explain_placement,
-    explain_ring,
-    explain_siblings,
-)
+from kvctl.cli.commands.ring import summarize_ring
+from kvctl.cli.render.exchanges import explain_exchanges, summarize_exchanges
+from kvctl.cli.render.explain import explain_siblings
+from kvctl.cli.render.hint_queues import explain_hints, summarize_hints
+from kvctl.cli.render.placement import explain_placement
 from kvctl.cli.render.siblings import describe_dot
+from kvctl.cli.render.suspicions import (
+    Suspicion,
+    describe_evidence,
+    explain_suspicion_causes,
+    group_suspicions,
+    read_suspicion_events,
+    summarize_suspicions,
+)
 from kvctl.cluster.config.explain import explain_levels
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.up_config import new_config
@@ -32,7 +33,7 @@ from kvctl.schemas.cluster import (
     RingDocument,
 )
 from kvctl_node.config import QuorumConfig
-from kvctl_node.protocol.admin_messages import GOSSIP, ComparisonRow
+from kvctl_node.protocol.admin_messages import GOSSIP, ComparisonRow, HintQueueRow
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.cli.commands.test_cli_lifecycle import cluster_status
 from tests.support.events import typed_event
@@ -40,26 +41,27 @@ from tests.support.node_statuses import node_status
 
 
 @pytest.mark.parametrize(
-    ("seen", "silent", "last"),
+    ("seen", "silent", "summary"),
     [
-        ("up", (), "No node in this cluster considers a peer suspect or down."),
-        ("up", ("n3",), "n3 did not respond to this command, but no row shows that yet"),
-        ("down", ("n3",), "n1 considers n3 down.\nIf a write can proceed without n3, a reachable"),
+        ("up", (), "No node considers a peer suspect or down."),
+        ("up", ("n3",), "n3 did not respond to this command, but no node has noticed yet"),
+        ("down", ("n3",), "n1 considers n3 down."),
     ],
 )
 def test_unresponsive_node_is_never_described_as_healthy(
-    seen: LivenessState, silent: tuple[str, ...], last: str
+    seen: LivenessState, silent: tuple[str, ...], summary: str
 ) -> None:
-    liveness = BeliefDocument(state=seen, generation=1)
-    lines = list(explain_gossip(GossipDocument(views={"n1": {"n3": liveness}}), 4000, silent))
-    assert "\n".join(lines[-len(last.splitlines()) :]).startswith(last)
+    document = GossipDocument(views={"n1": {"n3": BeliefDocument(state=seen, generation=1)}})
+    [line] = summarize_suspicions(group_suspicions(document), silent, "4s")
+    assert line.startswith(summary)
 
 
-def test_a_cluster_without_fallback_nodes_stores_hints_on_its_replicas() -> None:
-    document = GossipDocument(views={"n1": {"n3": BeliefDocument(state="down", generation=1)}})
-    lines = list(explain_gossip(document, 4000, uses_fallbacks=False))
-    assert lines[-1] == "If a write can proceed without n3, its coordinator stores a hint."
-    assert "fallback" not in " ".join(lines).lower()
+def describe_since(*viewers: str) -> str:
+    history = read_suspicion_events(cluster_directory("shop"), viewers)
+    [line] = describe_evidence(
+        Suspicion(viewers, "down", ("n3",)), GossipDocument(views={}), history
+    )
+    return line
 
 
 def explain_simulated_gossip(cluster: SimulatedCluster) -> str:
@@ -71,19 +73,23 @@ def explain_simulated_gossip(cluster: SimulatedCluster) -> str:
         }
         for name in cluster.running()
     }
-    return " ".join(explain_gossip(GossipDocument(views=views), 4000))
+    document = GossipDocument(views=views)
+    suspicions = group_suspicions(document)
+    evidence = (line for one in suspicions for line in describe_evidence(one, document, {}))
+    return " ".join([*summarize_suspicions(suspicions, (), "4s"), *evidence])
 
 
 def test_a_suspicion_is_explained_by_the_evidence_that_it_lacks() -> None:
     cluster = SimulatedCluster(3)
     cluster.cut.update({("n1", "n3"), ("n3", "n1")})
     text = explain_simulated_gossip(cluster)
-    assert "n1 considers n3 suspect. Direct contact has failed, but the heartbeat has not" in text
+    assert "n1 cannot reach n3 directly, but no heartbeat has timed out." in text
 
     cluster.isolate(["n1"])
     cluster.isolate(["n2"])
     text = explain_simulated_gossip(cluster)
-    assert "n1 and n2 consider n3 suspect. The heartbeat is more than 4s old, but no" in text
+    assert text.startswith("Some nodes consider n1,n2,n3 suspect or down.")
+    assert "n1,n2 cannot mark n3 down, because no second node confirms it." in text
 
 
 def test_one_node_is_not_said_to_be_alone_in_a_suspicion_that_others_share() -> None:
@@ -91,9 +97,7 @@ def test_one_node_is_not_said_to_be_alone_in_a_suspicion_that_others_share() -> 
     cluster.isolate(["n1"])
     cluster.kill("n4")
     text = explain_simulated_gossip(cluster)
-    assert "n2 and n3 consider n1 and n4 down." in text
-    assert "n1 considers n2, n3 and n4 suspect." in text
-    assert "Only n1" not in text
+    assert text.startswith("n2,n3 consider n1,n4 down, and n1 considers n2,n3,n4 suspect.")
 
 
 def test_a_member_that_is_suspect_again_is_not_said_to_be_down() -> None:
@@ -106,8 +110,7 @@ def test_a_member_that_is_suspect_again_is_not_said_to_be_down() -> None:
     ]
     lines = b"".join(event.to_line() + b"\n" for event in events)
     (cluster.node("n1") / "events.jsonl").write_bytes(lines)
-    since = describe_suspicion_times(["n3"], ["n1"], read_suspicion_events(cluster, ["n1"]))
-    assert since == f"suspected since {format_local_time(1000)} (silence)"
+    assert describe_since("n1") == f"n1 first suspected n3 at {format_local_time(1000)} (silence)."
 
 
 def test_suspicion_is_described_with_its_start_time_and_reason() -> None:
@@ -125,12 +128,9 @@ def test_suspicion_is_described_with_its_start_time_and_reason() -> None:
     ]
     lines = b"".join(event.to_line() + b"\n" for event in events)
     (cluster.node("n1") / "events.jsonl").write_bytes(lines)
-    since = describe_suspicion_times(
-        ["n3"], ["n1", "n2"], read_suspicion_events(cluster, ["n1", "n2"])
-    )
-    assert since == (
-        f"suspected since {format_local_time(3_000)} (no direct contact) "
-        f"and down since {format_local_time(4_500)}"
+    assert describe_since("n1", "n2") == (
+        f"n1,n2 first suspected n3 at {format_local_time(3_000)} (no direct contact); "
+        f"down at {format_local_time(4_500)}."
     )
 
 
@@ -141,8 +141,7 @@ def test_suspicion_is_described_with_its_start_time_and_reason() -> None:
         ("paused", "n3 is paused; run `kvctl resume n3` to resume it."),
         (
             "up",
-            "Fault f7 affects the links between these nodes (cut: n1>n3); "
-            "run `kvctl heal f7` to remove it.",
+            "Fault f7 affects their links (cut: n1>n3); run `kvctl heal f7` to remove it.",
         ),
     ],
 )
@@ -190,13 +189,35 @@ def test_dots_and_ring_shares_are_described() -> None:
         "version n1:3 is named after its coordinator, n1, and that node's counter for the key"
     )
     owners = [OwnerDocument("n1", 20, 7, 0.41, 0.4), OwnerDocument("n2", 28, 9, 0.59, 0.6)]
-    lines = list(explain_ring(RingDocument(4, "ab", 16, owners), 3))
-    assert "16 equal token ranges" in lines[0]
-    assert "each token range has 3 replicas (48 in total, called virtual nodes" in lines[2]
-    assert "n1 is furthest above its target, with 20 replicas: 41.00% instead of 40.00%." in lines
+    assert summarize_ring(RingDocument(4, "ab", 16, owners)) == (
+        "Each node owns 41.00% to 59.00% of the data, at most 1.00 percentage points above its "
+        "target (n1)."
+    )
     even = [OwnerDocument(node, 16, 8, 0.5, 0.5) for node in ("n1", "n2")]
-    lines = list(explain_ring(RingDocument(4, "ab", 16, even), 2))
-    assert "No node in this cluster is assigned more than its target share." in lines
+    assert summarize_ring(RingDocument(4, "ab", 16, even)) == (
+        "Each node owns 50.00% of the data, and none is above its target."
+    )
+
+
+def test_hint_queues_with_one_cause_share_a_sentence_and_a_remedy() -> None:
+    def queue(holder: str, target: str, state: str, reason: str) -> HintQueueRow:
+        sizes = {"count": 2, "bytes": 90, "oldest_ms": 5}
+        return HintQueueRow(holder=holder, target=target, state=state, reason=reason, **sizes)
+
+    queues = [
+        queue("n1", "n4", "unreachable", "n1 cannot reach n4"),
+        queue("n2", "n5", "unreachable", "n2 cannot reach n5"),
+        queue("n1", "n3", "target down", "no response from n3"),
+        queue("n2", "n3", "target down", "no response from n3"),
+        queue("n1", "n2", "delivering", "n1 is sending the hints to n2"),
+    ]
+    assert list(summarize_hints(queues)) == [
+        "4 hints for n3 are waiting: no response from n3.",
+        "4 hints for n4,n5 are waiting: their holders cannot reach them.",
+        "2 hints for n2 are being delivered.",
+    ]
+    assert list(summarize_hints(queues[:1])) == ["2 hints for n4 are waiting: n1 cannot reach n4."]
+    assert sum(line.startswith("Run ") for line in explain_hints(queues)) == 2
 
 
 def test_siblings_are_listed_with_the_why_and_resolve_commands() -> None:
@@ -220,34 +241,28 @@ PAIR = ComparisonRow(
 @pytest.mark.parametrize(
     ("state", "leaves", "keys", "repaired", "expected"),
     [
-        ("equal", 0, 0, 0, "are in sync across 8 shared ranges. n1 and n2 exchanged 90 bytes,"),
-        ("equal", 2, 0, 0, "2 leaves differed at first, but a concurrent repair had already fixed"),
-        ("different", 2, 3, 0, "differ on 3 keys in 2 leaves; nothing was repaired."),
-        ("different", 2, 3, 0, "90 bytes of hashes and keys"),
-        ("repaired", 2, 1, 0, "differed on 1 key, but a concurrent repair"),
-        (
-            "repaired",
-            2,
-            3,
-            1,
-            "repaired 1 of the keys. A concurrent repair had already fixed the remaining keys.",
-        ),
-        (
-            "repaired",
-            2,
-            3,
-            3,
-            "repaired 3 of the keys. n1 and n2 exchanged 90 bytes of hashes, keys and rec",
-        ),
+        ("equal", 0, 0, 0, "n1 and n2 are in sync."),
+        ("equal", 2, 0, 0, "n1 and n2 are in sync."),
+        ("different", 2, 3, 0, "n1 and n2 differ on 3 keys; nothing was repaired."),
+        ("repaired", 2, 3, 1, "3 keys, and repaired 1; concurrent repairs fixed 2."),
+        ("repaired", 2, 3, 3, "n1 and n2 differed on 3 keys, and repaired 3."),
     ],
 )
 def test_exchange_explanation_distinguishes_own_and_concurrent_repairs(
     state: str, leaves: int, keys: int, repaired: int, expected: str
 ) -> None:
     differing = {"leaves_differing": leaves, "keys_differing": keys, "keys_repaired": repaired}
-    text = " ".join(explain_exchanges([replace(PAIR, state=state, **differing)]))
+    text = " ".join(summarize_exchanges([replace(PAIR, state=state, **differing)]))
     assert expected in text
-    assert text.endswith("99.1% less than a full copy (10,000 bytes).")
+    assert text.endswith("90 bytes, 99.1% less than a full copy.")
+
+
+def test_the_pairs_of_a_repair_are_summarized_together() -> None:
+    fixed = replace(PAIR, keys_differing=2, keys_repaired=2)
+    assert list(summarize_exchanges([PAIR, fixed, fixed, replace(fixed, state="interrupted")])) == [
+        "2 of the 3 pairs of nodes differed on 4 keys in all, and repaired 4.",
+        "That took 270 bytes, 99.1% less than a full copy.",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -264,15 +279,15 @@ def test_high_exchange_cost_for_few_small_keys_is_explained(
     keys: int, size_bytes: int, full_copy_bytes: int, explained: bool
 ) -> None:
     row = replace(PAIR, leaves_differing=keys, keys_differing=keys)
-    *_, last_line = explain_exchanges(
+    *_, last_line, _ = explain_exchanges(
         [replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)]
     )
     assert last_line.startswith("Finding one differing leaf takes") == explained
 
 
 def test_comparison_that_saves_no_bytes_says_so() -> None:
-    text = " ".join(explain_exchanges([replace(PAIR, full_copy_bytes=PAIR.bytes)]))
-    assert "90 bytes; sending all the data would have taken no more bytes." in text
+    text = " ".join(summarize_exchanges([replace(PAIR, full_copy_bytes=PAIR.bytes)]))
+    assert "90 bytes, no less than a full copy." in text
 
 
 @pytest.mark.parametrize(
@@ -283,6 +298,5 @@ def test_fallback_node_is_chosen_from_the_same_data_center(level: str, waits: st
     config, _ = new_config("far", UpOptions(dc={"a": 3, "b": 3}, replicas=2, level=level))
     ring = PartitionedRing.from_config(config).active
     lines = list(explain_placement(ring, b"k", config.quorum, config.level))
-    steps = {line[0]: line for line in lines}
-    assert waits in steps["5"]
-    assert "the first reachable fallback node in its data center" in steps["6"]
+    assert waits in lines[-1]
+    assert "clockwise, in its data center" in lines[-2]

@@ -5,7 +5,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cli.render.explain import explain_placement
+from kvctl.cli.render.placement import explain_placement
 from kvctl.client.client import fetch_description
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.extensions.simulated_cluster.network import LinkQuality

@@ -175,7 +175,7 @@ def test_quorum_explanation_uses_the_active_settings() -> None:
     assert "A read waits for 2 replicas, and a write for 2." in strong[0]
     fast_write = explain_quorum(QuorumConfig(3, 3, 1, "strict")).sentences[0]
     assert "a write for 3 because it also reads, or for 1 with `--context`" in fast_write
-    assert "R+W = 4 > N = 3." in strong[1]
+    assert "(R+W = 4 > N = 3)" in strong[1]
     weak = " ".join(explain_quorum(QuorumConfig(3, 1, 1, "strict")).sentences)
     assert "R+W = 2 <= N = 3" in weak
     local = MultiDcQuorum(4, 2, 2, "sloppy", "local")
