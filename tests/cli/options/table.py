@@ -295,7 +295,7 @@ def _process_rows() -> Iterator[Row]:
         if name in ("stop", "kill", "pause"):
             yield row(f"{name} n2", "--for 9s", called(call, for_s=9))
         if name in ("kill", "pause"):
-            previews = called("lifecycle.preview_outage", nodes=("n2",))
+            previews = called("lifecycle.preview_outage", selectors=("n2",))
             yield row(f"{name} n2", "--dry-run", previews, not_called(call))
     yield row("stop n2", "--timeout 7s", called("engine.stop", grace_s=7))
     yield row("restart --all", "--rolling", called("engine.restart", rolling=True))
