@@ -151,7 +151,9 @@ class KvctlApp(TerminalApp):
 
         shell = ShellCommands(None if open_engine is None else cluster_option)
         self.status = StatusReporter(self, shell)
-        self.monitor = FeedMonitor(feed, clock, self.status, recorder)
+        self.monitor = FeedMonitor(
+            feed, clock, self.status, recorder, can_rewind=open_engine is not None
+        )
         self.navigator = Navigator(
             self,
             self.PAGES,
@@ -174,6 +176,7 @@ class KvctlApp(TerminalApp):
         )
         self.menus = Menus(
             self,
+            self.monitor,
             self.navigator,
             self.status,
             self.interpreter,
@@ -269,8 +272,7 @@ class KvctlApp(TerminalApp):
             if self.narration is not None:
                 yield NarrationPane(self.narration, has_nodes=lambda: bool(self.view.nodes))
             yield StatusBar(hides_if_empty=self.narration is not None)
-            if self.monitor.replay is not None:
-                yield ReplayBar(self.monitor.replay)
+            yield ReplayBar()
             yield WrappedText(id="keys")
 
     async def on_event(self, event: Event) -> None:
@@ -328,8 +330,8 @@ class KvctlApp(TerminalApp):
         self.refresh()
         self.call_after_refresh(self.paint)
 
-    def on_replay_bar_jumped(self) -> None:
-        """Repaint after the user clicks on the replay bar."""
+    def on_replay_bar_clicked(self, event: ReplayBar.Clicked) -> None:
+        self.monitor.jump(event.at_ms)
         self.paint()
 
     async def run_action(
@@ -358,6 +360,10 @@ class KvctlApp(TerminalApp):
         """
         if action == "seek" and self.page.uses_arrow_keys:
             return False
+        if action == "speed":
+            return self.monitor.replay is not None
+        if action in ("step_history", "skip_to_change"):
+            return self.monitor.frozen_history is not None
         if action == "inspect_selected" and self.key_opener.defers_to_page:
             return False
         if action == "turn_narration" and self.narration is None:
@@ -379,8 +385,9 @@ class KvctlApp(TerminalApp):
 
     @property
     def view(self) -> ClusterView:
-        """The latest view of the cluster."""
-        return self.monitor.view
+        """The latest view of the cluster, or the past one to which the user has rewound."""
+        frozen = self.monitor.frozen
+        return frozen if frozen is not None and self.monitor.is_rewound else self.monitor.view
 
     @property
     def page(self) -> Page:
@@ -390,7 +397,7 @@ class KvctlApp(TerminalApp):
     @property
     def can_start_traffic(self) -> bool:
         """Whether pressing T would start the background traffic."""
-        return self._engine is not None and self.can_control_nodes
+        return self._engine is not None and self.can_control_nodes and not self.monitor.is_rewound
 
     def submit_command(self, *words: str) -> None:
         """Resolve a command such as `kill n2` and submit its action."""
@@ -399,6 +406,10 @@ class KvctlApp(TerminalApp):
     def submit_action(self, action: Action) -> None:
         """Run an action, asking for confirmation first if needed."""
         self.actions.submit(action)
+
+    def refuse_if_rewound(self) -> bool:
+        """Return True and tell the user if the display shows the past, which allows no action."""
+        return self.monitor.refuse_if_rewound()
 
     def request_lookup(self) -> None:
         """Run the current page's lookup as soon as possible."""
@@ -447,6 +458,12 @@ class KvctlApp(TerminalApp):
     def action_seek(self, steps: int) -> None:
         self.monitor.seek(steps)
 
+    def action_step_history(self, direction: int) -> None:
+        self.monitor.step(direction)
+
+    def action_skip_to_change(self, direction: int) -> None:
+        self.monitor.skip_to_change(direction)
+
     def action_speed(self, steps: int) -> None:
         self.monitor.change_speed(steps)
 
@@ -482,6 +499,8 @@ class KvctlApp(TerminalApp):
 
     def action_traffic(self) -> None:
         """Toggle the traffic, unless one keystroke would write to a cluster that others manage."""
+        if self.refuse_if_rewound():
+            return
         if self._engine is None or isinstance(self._engine, NodeControl):
             self.traffic.toggle()
         else:
@@ -489,7 +508,8 @@ class KvctlApp(TerminalApp):
             self.status.show_error(error)
 
     async def action_slow_motion(self) -> None:
-        await self.slow_motion.toggle()
+        if not self.refuse_if_rewound():
+            await self.slow_motion.toggle()
 
     def action_browse(self) -> None:
         self.key_browser.open()
@@ -556,7 +576,7 @@ class KvctlApp(TerminalApp):
         """Name the key that the user probably meant."""
         if self.actions.is_read_only:  # All of these keys change the cluster.
             notify_read_only(self.status, self.monitor)
-        else:
+        elif not self.refuse_if_rewound():
             self.status.show(f"press {key} to {purpose}", DIM)
 
     def action_tell_of_k(self) -> None:

@@ -75,6 +75,8 @@ class DashboardInterpreter:
         if isinstance(resolved, str):
             self._app.call_next(self._app.run_action, resolved)
             self._app.call_next(on_done, True)
+        elif self._monitor.refuse_if_rewound():
+            on_done(False)
         else:
             self._app.query_one(OverviewPage).locate("")  # let the ring show the new operation
             self._actions.submit(resolved._replace(on_done=on_done))

@@ -16,6 +16,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.roles import Logs, NetworkFaults
 
 if TYPE_CHECKING:
+    from kvctl.dashboard.feed_consumer import FeedMonitor
     from kvctl.engine.base import Engine
 
 GLOBAL_KEYS = (
@@ -36,7 +37,7 @@ GLOBAL_KEYS = (
     Key("d", "details", "show_selected_node('nodes')", about="Show the selected node's details."),
     Key("l", "log", "show_selected_node('logs')", about="Show the selected node's log."),
     Key("j/k", "down/up", about="Move the cursor down or up, like the arrow keys."),
-    Key("space", "freeze", "freeze", about="Freeze or unfreeze the display."),
+    Key("space", "freeze", "freeze", about="Freeze the display, so that you can rewind it."),
     Key("o", "sort", about="Sort the table by the next column."),
     Key("s", "screenshot", "export_screen", about="Save the screen as an SVG file."),
     Key("i", "theme", "toggle_theme", about="Switch between the dark and the light theme."),
@@ -75,6 +76,18 @@ REPLAY_KEYS = (
     Key("< >", "speed", "speed({})", about="Slow down or speed up a replay."),
     Key("space", "pause", about="Pause or resume a replay."),
 )
+REWIND_KEYS = (
+    Key("left/right", "step", "step_history({})", about="Step half a second back or forward."),
+    Key(", .", "step", "step_history({})", about="Step half a second back or forward."),
+    Key(
+        "< >",
+        "rewind",
+        "skip_to_change({})",
+        about="Skip to the previous or next change of a node's state.",
+    ),
+    Key("space", "live", about="Return to the present."),
+)
+"""The keys of a frozen display. They have no priority, so a pane keeps the keys that it binds."""
 _NEEDS: dict[str, Need] = {
     "show_selected_node('logs')": Logs,
     "partition": NetworkFaults,
@@ -101,7 +114,7 @@ _LIKELY_GUESSES = (
 
 BINDINGS: list[BindingType] = [
     *(Binding(key, f"show_page('{name}')", name, show=False) for key, name in PAGES.items()),
-    *to_bindings((*GLOBAL_KEYS, *REPLAY_KEYS)),
+    *to_bindings((*GLOBAL_KEYS, *REPLAY_KEYS, *REWIND_KEYS)),
     Binding("ctrl+c", "interrupt", "quit", show=False, priority=True),
     Binding("w", "walk", "locate a key", show=False, priority=True),
     Binding("c", "quorum", "change quorum settings", show=False, priority=True),
@@ -136,19 +149,28 @@ def global_footer_keys(*, can_act: bool, names: Sequence[str] = FOOTER_KEYS) -> 
     return tuple(by_name[name] for name in names if can_act or not by_name[name].modifies_cluster)
 
 
+def playback_keys(monitor: "FeedMonitor", page: Page) -> tuple[Key, ...]:
+    """Return the keys that move through a replay or a frozen display's history, if any."""
+    if monitor.replay is not None:
+        return REPLAY_KEYS
+    if monitor.frozen_history is None:
+        return ()
+    arrows, punctuation, *others = REWIND_KEYS
+    has_arrows = any(key.name == arrows.name for key in page.KEYS)
+    return (punctuation if has_arrows else arrows, *others)
+
+
 def active_keys(
-    page: Page, *, can_act: bool, is_replay: bool = False, is_web: bool = False
+    page: Page, playback: Sequence[Key] = (), *, can_act: bool, is_web: bool = False
 ) -> tuple[Key, ...]:
-    """Return the footer keys specific to `page`: replay keys, its own keys and the menu.
+    """Return the footer keys specific to `page`: the `playback` keys, its own keys and the menu.
 
     In a list of nodes, the menu has every action, so it comes before the page's own keys.
     """
     menu = [key for key in GLOBAL_KEYS if key.name == "enter"]
     keys = (*menu, *page.offered_keys) if page.LISTS_NODES else (*page.offered_keys, *menu)
-    if is_replay:
-        keys = (*REPLAY_KEYS, *keys)
     active: dict[str, Key] = {}
-    for key in keys:
+    for key in (*playback, *keys):
         is_listed = key.label and key.name not in FOOTER_KEYS
         if is_listed and is_permitted(key, can_act=can_act, is_web=is_web):
             active.setdefault(key.name, key)

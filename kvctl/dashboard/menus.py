@@ -11,8 +11,8 @@ from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
 from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
 from kvctl.dashboard.dialogs.symbols import symbol_lines
-from kvctl.dashboard.feeds.base import FeedKind
-from kvctl.dashboard.keymap import is_permitted, is_supported
+from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.keymap import is_permitted, is_supported, playback_keys
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages import is_available
 from kvctl.dashboard.render_context import RenderContext
@@ -31,6 +31,7 @@ class Menus:
     def __init__(
         self,
         app: App[None],
+        monitor: FeedMonitor,
         navigator: Navigator,
         status: StatusReporter,
         interpreter: CommandInterpreter,
@@ -40,6 +41,7 @@ class Menus:
         read_only: bool,
     ) -> None:
         self._app = app
+        self._monitor = monitor
         self._navigator = navigator
         self._status = status
         self._interpreter = interpreter
@@ -47,13 +49,17 @@ class Menus:
         self._engine = engine
         self._read_only = read_only
 
+    @property
+    def _can_act(self) -> bool:
+        return not (self._read_only or self._monitor.is_rewound)
+
     def open_context_menu(self, context: RenderContext | None) -> None:
         """Open the context menu for the item under the cursor."""
         menu = None if context is None else self._navigator.page.menu(context)
         if menu is None:
             self._status.show("nothing is selected", DIM)
             return
-        allowed = [item for item in menu.choices if not (item.modifies_cluster and self._read_only)]
+        allowed = [item for item in menu.choices if self._can_act or not item.modifies_cluster]
         dialog = MenuDialog(menu._replace(choices=allowed), self._status.shell)
         self._app.push_screen(dialog, self._on_choice)
 
@@ -90,7 +96,7 @@ class Menus:
                 use_symbols=context is not None and context.use_symbols,
             ),
             is_offered=self._is_offered,
-            is_replay=context is not None and context.kind is FeedKind.REPLAY,
+            playback=playback_keys(self._monitor, self._navigator.page),
             is_web=self._app.is_web,
             pages=pages,
             commands=self._interpreter.usages(),
@@ -98,7 +104,7 @@ class Menus:
         self._app.push_screen(HelpDialog(text), follow)
 
     def _is_offered(self, key: Key) -> bool:
-        can_act, is_web = not self._read_only, self._app.is_web
+        can_act, is_web = self._can_act, self._app.is_web
         return is_supported(key, self._engine) and is_permitted(key, can_act=can_act, is_web=is_web)
 
     def palette_entries(self, open_prompt: Callable[[str], None]) -> Iterable[SystemCommand]:

@@ -9,6 +9,7 @@ import asyncio
 import gc
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from rich.text import Text
 from textual.app import App
@@ -17,8 +18,9 @@ from textual.geometry import Size
 from kvctl.analysis.cluster_view.reducer import without_liveness
 from kvctl.dashboard.defects import DefectError, contain
 from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.feeds.polling_rate import IDLE_INTERVAL_MS, next_paint_delay_s
-from kvctl.dashboard.keymap import active_keys, global_footer_keys
+from kvctl.dashboard.keymap import active_keys, global_footer_keys, playback_keys
 from kvctl.dashboard.model.outages import is_down
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages.base import Page
@@ -62,7 +64,7 @@ class Painter:
         self._navigator = navigator
         self._read_only = read_only
         self._can_act = can_act
-        self._global_keys = global_footer_keys(can_act=can_act, names=footer_keys)
+        self._footer_key_names = footer_keys
         self._use_symbols = use_symbols
         self._shell = shell
         self._after_paint = after_paint
@@ -117,7 +119,7 @@ class Painter:
     def _create_context(self) -> RenderContext:
         monitor = self._monitor
         view = without_liveness(monitor.view) if monitor.problem else monitor.view
-        return RenderContext(
+        context = RenderContext(
             view if monitor.frozen is None else monitor.frozen,
             now_ms=monitor.now_ms,
             kind=monitor.feed.kind,
@@ -131,10 +133,20 @@ class Painter:
             use_symbols=self._use_symbols,
             shell=self._shell,
         )
+        if not monitor.is_rewound:
+            return context
+        return replace(
+            context,
+            now_ms=monitor.frozen_ms,
+            kind=FeedKind.REPLAY,
+            problem="",
+            rewound_ms=monitor.frozen_ms,
+            read_only=True,
+        )
 
     def _paint_frame(self, context: RenderContext, page: Page) -> None:
         """Paint the header, the footer and the replay bar."""
-        is_replay = self._monitor.replay is not None
+        can_act = self._can_act and not self._monitor.is_rewound
         # Do not repeat a name that the page shares with the cluster, as it does in the lab.
         page_name = "" if context.view.cluster == page.NAME else page.NAME
         node, width = page.selected_node, max(20, self._app.size.width)
@@ -143,13 +155,18 @@ class Painter:
         lines = footer_lines(
             tuple(self._navigator.pages.items()),
             page.NAME,
-            self._footer_keys(is_down(context.view, node)),
-            active_keys(page, can_act=self._can_act, is_replay=is_replay, is_web=self._app.is_web),
+            self._footer_keys(can_act=can_act, is_node_down=is_down(context.view, node)),
+            active_keys(
+                page, playback_keys(self._monitor, page), can_act=can_act, is_web=self._app.is_web
+            ),
             self._app.size,
         )
         self._app.query_one("#keys", WrappedText).show(*lines)
-        if is_replay:
-            self._app.query_one(ReplayBar).paint()
+        bar, replay = self._app.query_one(ReplayBar), self._monitor.replay
+        if replay is not None:
+            bar.paint(replay.recording, replay.position_ms)
+        else:
+            bar.paint(self._monitor.frozen_history, self._monitor.frozen_ms)
 
     def _cover_page(self, page: Page, defect: DefectError | None) -> None:
         """Hide a page that a bug or the cluster's deletion has left out of date, or show it again.
@@ -179,11 +196,12 @@ class Painter:
             return
         self._show_defect(defect)
 
-    def _footer_keys(self, is_node_down: bool) -> tuple[Key, ...]:
+    def _footer_keys(self, *, can_act: bool, is_node_down: bool) -> tuple[Key, ...]:
         """Return the global keys, offering to start a node that is down instead of killing it."""
         return tuple(
             Key("R", "start") if is_node_down and key.name == "K" else key
-            for key in self._global_keys
+            for key in global_footer_keys(can_act=can_act, names=self._footer_key_names)
+            if not (key.action == "browse" and self._monitor.is_rewound)
         )
 
     def _sizes(self) -> tuple[Size, ...]:

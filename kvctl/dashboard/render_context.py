@@ -27,6 +27,8 @@ from kvctl.health.links import Sides
 from kvctl.health.node_states import Condition
 from kvctl.health.request_model import AVAILABLE, RangeHealth
 
+RETURN_HINT = "press Space to return to the present"
+
 
 @dataclass(frozen=True)
 class RenderContext:
@@ -40,6 +42,8 @@ class RenderContext:
     frozen: bool = False
     observed_while_frozen: int = 0
     """The number of observations received since the display was frozen."""
+    rewound_ms: int | None = None
+    """The moment on display if the user has rewound a live feed. `kind` is then `REPLAY`."""
     filter: str = ""
     """The text typed after `/`."""
     recording: bool = False
@@ -172,6 +176,10 @@ class RenderContext:
         """Return True if the filter is empty or occurs in any of `texts`, ignoring case."""
         needle = self.filter.casefold()
         return not needle or any(needle in text.casefold() for text in texts)
+
+    def no_history(self, subject: str, in_replay: str) -> str:
+        """Say that `subject`, which only the nodes can provide, is unknown for a past moment."""
+        return in_replay if self.rewound_ms is None else f"no history of {subject}; {RETURN_HINT}"
 
     def empty_message(self, default: str, in_replay: str = "") -> str:
         """Return the text to show in an empty table.

@@ -170,6 +170,8 @@ class EngineActionRunner:
 
     def refuse(self, words: Sequence[str]) -> bool:
         """Return True and show the reason if a command is unsupported or cannot run yet."""
+        if self._monitor.refuse_if_rewound():
+            return True
         try:
             command = check_capabilities(self._engine, words)
             if command.needs is Settings:  # The dashboard changes only the quorums.
@@ -196,7 +198,7 @@ class EngineActionRunner:
         """Undo the last change, or explain why it cannot be undone."""
         if self.is_read_only:
             notify_read_only(self._status, self._monitor)
-        elif not self.reject_if_busy():
+        elif not (self._monitor.refuse_if_rewound() or self.reject_if_busy()):
             self._undo_stack.undo_last()
 
     def reject_if_busy(self) -> bool:
@@ -213,7 +215,7 @@ class EngineActionRunner:
 
         `undoes` is the change that the action reverses, if any.
         """
-        if action.words and self.refuse(action.words):
+        if self._monitor.refuse_if_rewound() or (action.words and self.refuse(action.words)):
             action.on_done(False)
             return
         if self.is_read_only and not action.is_read_only:

@@ -134,6 +134,8 @@ class Shortcuts:
 
         If the user may have another node in mind, ask for a second key press.
         """
+        if self._monitor.refuse_if_rewound():
+            return
         self.withdraw_outdated_question()
         request, asked = self._node_request(command), self._unconfirmed
         if request is None:

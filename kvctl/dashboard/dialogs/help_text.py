@@ -6,7 +6,7 @@ from itertools import islice
 
 from rich.text import Text
 
-from kvctl.dashboard.keymap import GLOBAL_KEYS, REPLAY_KEYS
+from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.dashboard.model.explanations import Explanation
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.render_context import RenderContext
@@ -62,7 +62,7 @@ def help_text(
     shell: ShellCommands,
     symbols: Sequence[Text] = (),
     is_offered: Callable[[Key], bool] = lambda key: True,
-    is_replay: bool = False,
+    playback: Sequence[Key] = (),
     is_web: bool = False,
     pages: Iterable[Key] = (),
     commands: Iterable[tuple[str, str]] = (),
@@ -70,7 +70,8 @@ def help_text(
     """Build the help for `page`, followed by the help common to all pages.
 
     Clicking a key or a command in the text runs it. `pages` lists the keys that switch pages, and
-    `commands` the (usage, summary) pairs. Advice on how to end an outage comes before the keys.
+    `commands` the (usage, summary) pairs. `playback` has the keys of a replay or a frozen display.
+    Advice on how to end an outage comes before the keys.
     """
     sentences = _SENTENCES.split(shell.prose(page.HELP))
     text = Text.assemble(("About this page\n", _HEADING_STYLE))
@@ -80,10 +81,10 @@ def help_text(
     _add_heading(text, "Symbols")
     for line in symbols:
         text.append_text(line).append("\n")
-    if is_replay:
+    if playback:
         text.append("replay bar ", "bold")
         text.append("╳ fault  ○ outage  ● recovery  + topology change  ! new conflict\n")
-    for heading, keys in _key_sections(page, pages, is_replay=is_replay, is_web=is_web):
+    for heading, keys in _key_sections(page, pages, playback, is_web=is_web):
         _add_keys(text, heading, list(filter(is_offered, keys)))
         if heading == _PAGE_KEYS:
             _add_explanations(text, [item for item in explanations if not item.has_advice])
@@ -111,11 +112,11 @@ def _add_sentences(text: Text, sentences: Sequence[str]) -> None:
 
 
 def _key_sections(
-    page: Page, pages: Iterable[Key], *, is_replay: bool, is_web: bool
+    page: Page, pages: Iterable[Key], playback: Sequence[Key], *, is_web: bool
 ) -> Iterator[tuple[str, list[Key]]]:
     """Yield each heading with its keys. A key appears only with the meaning that has priority."""
     sections = {
-        "Replay": REPLAY_KEYS if is_replay else (),
+        "Replay": playback,
         _PAGE_KEYS: page.KEYS,
         "Change the cluster": [key for key in GLOBAL_KEYS if key.modifies_cluster],
         "Navigate": (*GLOBAL_KEYS, *OTHER_KEYS, *(() if is_web else TERMINAL_KEYS)),

@@ -14,5 +14,7 @@
 * `divergent_key_checks`: finds the keys whose concurrent versions have not met.
 * `survey`: polls any other engine through `Surveys.survey`.
 * `recorder` and `replay`: write a feed to a file and play it back.
+* `recording`: observations in memory, and the view at any moment.
+* `history`: the bounded recording of a live feed, for rewinding.
 * `process_lookup`: queries the operating system for a node's process.
 """

@@ -37,6 +37,34 @@ class RecordingHeader(msgspec.Struct, frozen=True):
     began_ms: int
 
 
+class EventLimit:
+    """Drops the events beyond `EVENTS_PER_S_MAX` per second, and counts them."""
+
+    def __init__(self) -> None:
+        self._second = 0
+        self._events = 0
+        self._dropped = 0
+
+    def admit(self, observation: Observation) -> list[Observation]:
+        """Return what to record: nothing, or the observation after any count of dropped events."""
+        if isinstance(observation, NodeEvent) and not self._admit_event(observation):
+            self._dropped += 1
+            return []
+        dropped, self._dropped = self._dropped, 0
+        return [EventsMissed(observation.at_ms, dropped), observation] if dropped else [observation]
+
+    def _admit_event(self, event: NodeEvent) -> bool:
+        if event.kind == FAILURE_KIND or event.kind in INTERVENTION_KINDS:
+            return True  # The burst of events in an incident must not hide its cause or impact.
+        if isinstance(event, RecoveryReport):
+            return True
+        second = event.at_ms // 1000
+        if second != self._second:
+            self._second, self._events = second, 0
+        self._events += 1
+        return self._events <= EVENTS_PER_S_MAX
+
+
 class FeedRecorder:
     """A context manager that writes observations to a new file.
 
@@ -48,9 +76,7 @@ class FeedRecorder:
         self.problem = ""
         """Why recording stopped, or "". Write errors must not crash the dashboard."""
         self._encode = msgspec.json.Encoder().encode
-        self._second = 0
-        self._events = 0
-        self._dropped = 0
+        self._events = EventLimit()
         try:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         except OSError as error:
@@ -69,32 +95,14 @@ class FeedRecorder:
 
     def record(self, observation: Observation) -> None:
         """Append an observation, unless it is an event that exceeds the rate limit."""
-        if isinstance(observation, NodeEvent) and not self._admit_event(observation):
-            self._dropped += 1
-            return
-        if self._dropped:
-            self._write(EventsMissed(observation.at_ms, self._dropped))
-            self._dropped = 0
-        self._write(
-            RecordedEvent.of(observation) if isinstance(observation, NodeEvent) else observation
-        )
+        for entry in self._events.admit(observation):
+            self._write(RecordedEvent.of(entry) if isinstance(entry, NodeEvent) else entry)
 
     def close(self) -> None:
         """Close the file. Calling this more than once is safe."""
         if not self._closed:
             self._closed = True
             os.close(self._descriptor)
-
-    def _admit_event(self, event: NodeEvent) -> bool:
-        if event.kind == FAILURE_KIND or event.kind in INTERVENTION_KINDS:
-            return True  # The burst of events in an incident must not hide its cause or impact.
-        if isinstance(event, RecoveryReport):
-            return True
-        second = event.at_ms // 1000
-        if second != self._second:
-            self._second, self._events = second, 0
-        self._events += 1
-        return self._events <= EVENTS_PER_S_MAX
 
     def _write(self, line: RecordingHeader | Report | RecordedEvent) -> None:
         if self.problem or self._closed:

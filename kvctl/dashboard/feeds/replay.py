@@ -1,127 +1,29 @@
-"""Playback of a recording at its original pace, with seeking.
-
-The entire recording is loaded into memory, and the view is checkpointed every few hundred
-observations. A seek replays from the last checkpoint before the target. Checkpoints are cheap
-because views share their unchanged parts.
-"""
+"""Reading of a recording's file, and playback at its original pace, with seeking."""
 
 import asyncio
-from bisect import bisect_right
 from collections.abc import Iterator
-from enum import IntEnum
 from pathlib import Path
 
 import msgspec
 
 from kvctl.analysis.cluster_view.observation import (
     ClusterObservation,
-    NodeResponse,
-    NodeSilent,
     Observation,
     RecordedEvent,
     Report,
 )
-from kvctl.analysis.cluster_view.reducer import reduce
-from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
+from kvctl.dashboard.feeds.recording import Recording
 from kvctl.errors import NewerFormatError
 from kvctl.text.memory_guard import MemoryGuard
 from kvctl.text.sizes import format_size
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import ProtocolError
 
-
-class Highlight(IntEnum):
-    """A notable change in a recording. If several coincide, the highest value is shown."""
-
-    RECOVERY = 1
-    """A node recovered, or a fault was healed."""
-    TOPOLOGY = 2
-    """The ring changed."""
-    CONFLICT = 3
-    """A node reported more keys with siblings than before."""
-    FAULT = 4
-    """A fault was injected."""
-    OUTAGE = 5
-    """A node stopped responding."""
-
-
-def detect_highlight(
-    before: ClusterView, observation: Observation, after: ClusterView
-) -> Highlight | None:
-    """Return the most important change that `observation` caused, or None if it was routine."""
-    found: list[Highlight] = []
-    # Until a node has responded, the ring is only the initial one from the configuration.
-    has_responses = any(node.responded_ms for node in before.nodes.values())
-    if after.ring is not before.ring and has_responses:
-        found.append(Highlight.TOPOLOGY)
-    if isinstance(observation, NodeResponse | NodeSilent) and observation.node in before.nodes:
-        old, new = before.nodes[observation.node], after.nodes[observation.node]
-        if after.faults.keys() - before.faults.keys():
-            found.append(Highlight.FAULT)
-        elif before.faults.keys() - after.faults.keys() or (
-            new.answers > old.answers and old.seen_ms
-        ):
-            found.append(Highlight.RECOVERY)
-        if old.answers and not new.answers:
-            found.append(Highlight.OUTAGE)
-        if old.answers and new.snapshot.conflicts > old.snapshot.conflicts:
-            found.append(Highlight.CONFLICT)
-    return max(found, default=None)
-
-
 ENTRY_BYTES_MAX = 128 * 1024 * 1024
-CHECKPOINT_EVERY = 256
 _TICK_S = 0.1
 _HOW_TO_RECORD = "run `kvctl dashboard --record FILE` to create a recording"
-
-
-class Recording:
-    """A recording loaded into memory. Positions are the original wall-clock times in ms."""
-
-    def __init__(
-        self,
-        header: RecordingHeader,
-        observations: list[Observation],
-        *,
-        is_truncated: bool = False,
-    ) -> None:
-        self.cluster = header.cluster
-        self.is_truncated = is_truncated
-        """Whether an incomplete last line was discarded."""
-        self._observations = observations
-        self._times: list[int] = []
-        self.highlights: list[tuple[int, Highlight]] = []
-        """The notable changes and their times, oldest first."""
-        self._checkpoints = [ClusterView()]
-        latest_ms, view = header.began_ms, ClusterView()
-        for count, observation in enumerate(observations, 1):
-            # A node's clock may lag behind the observer's, but positions must never decrease.
-            latest_ms = max(latest_ms, observation.at_ms)
-            self._times.append(latest_ms)
-            before, view = view, reduce(view, observation)
-            highlight = detect_highlight(before, observation, view)
-            if highlight is not None:
-                self.highlights.append((latest_ms, highlight))
-            if count % CHECKPOINT_EVERY == 0:
-                self._checkpoints.append(view)
-        self.began_ms = header.began_ms
-        self.ended_ms = latest_ms
-
-    def view_at(self, at_ms: int) -> ClusterView:
-        """Return the view as it was at `at_ms`."""
-        count = bisect_right(self._times, at_ms)
-        checkpoint = count // CHECKPOINT_EVERY
-        view = self._checkpoints[checkpoint]
-        for observation in self._observations[checkpoint * CHECKPOINT_EVERY : count]:
-            view = reduce(view, observation)
-        return view
-
-    def between(self, after_ms: int, until_ms: int) -> list[Observation]:
-        """Return the observations after `after_ms`, up to and including `until_ms`."""
-        first, last = bisect_right(self._times, after_ms), bisect_right(self._times, until_ms)
-        return self._observations[first:last]
 
 
 def read_recording(path: Path) -> Recording:
@@ -154,7 +56,7 @@ def read_recording(path: Path) -> Recording:
         reason = "is truncated" if is_truncated else "ends"
         raise FeedError(f"nothing to replay: {path} {reason} right after its header")
     try:
-        return Recording(header, observations, is_truncated=is_truncated)
+        return Recording(header.began_ms, observations, is_truncated=is_truncated)
     except ProtocolError as error:
         raise FeedError(f"{path} contains corrupt ring data: {error.message}") from error
 

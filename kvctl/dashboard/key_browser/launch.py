@@ -53,6 +53,8 @@ class BrowserLauncher:
         if self._open_engine is None:
             self._status.show("the key browser requires a live cluster", DIM)
             return
+        if self._monitor.refuse_if_rewound():
+            return
         from kvctl.dashboard.key_browser.dialog import KeyBrowser
         from kvctl.dashboard.key_browser.requests import KeyStore
 

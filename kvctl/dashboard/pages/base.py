@@ -62,6 +62,9 @@ class PageHost(Protocol):
     def submit_action(self, action: "Action") -> None:
         """Run an action, asking for confirmation first if needed."""
 
+    def refuse_if_rewound(self) -> bool:
+        """Return True and tell the user if the display shows the past, which allows no action."""
+
     def request_lookup(self) -> None:
         """Run the current page's lookup as soon as possible."""
 

@@ -197,19 +197,22 @@ class ConflictsPage(Page):
         if context.view.conflicts <= PROMPT_RESCAN_KEYS_MAX:
             self.hasten_lookup(scan_fingerprint(context.view))
         scan = context.view.siblings
-        self._paint_problem(context.view)
+        failure = "" if context.rewound_ms else self._failure
+        self._paint_problem(context.view, failure)
         inputs = (
             scan,
             context.view.divergent_keys.keys,
             context.filter,
             self._marked,
-            self._failure,
+            failure,
+            context.kind,
         )
         if inputs != self._row_inputs:
             self._row_inputs = inputs
             self._keys = {} if scan is None else {conflict.key: conflict for conflict in scan.keys}
             self._marked &= self._keys.keys()
-            if scan is not None and not (scan.gaps or scan.has_more):  # An outage can hide a key.
+            # An outage can hide a key, and the past may not have it yet.
+            if scan is not None and not (scan.gaps or scan.has_more or context.rewound_ms):
                 for resolved in self._drafts.keys() - self._keys.keys():
                     del self._drafts[resolved]
             self._divergent = {item.key: item for item in unlisted_divergent_keys(context.view)}
@@ -225,10 +228,11 @@ class ConflictsPage(Page):
             rows = [_with_age(row, written_ms, context.now_ms) for row, written_ms in self._rows]
             reachable = "reachable " if scan and scan.gaps else ""
             empty_message = context.empty_message(f"no {reachable}keys have siblings")
-            if scan is None or (self._failure and not scan.keys):
-                status = "no results yet" if self._failure else "scanning for keys with siblings..."
+            if scan is None or (failure and not scan.keys):
+                status = "no results yet" if failure else "scanning for keys with siblings..."
+                in_replay = "the recording has no sibling data up to this point"
                 empty_message = context.empty_message(
-                    status, "the recording has no sibling data up to this point"
+                    status, context.no_history("siblings up to this point", in_replay)
                 )
             self.table.show(COLUMNS, rows, empty_message)
         self._paint_details(context, scan)
@@ -252,11 +256,11 @@ class ConflictsPage(Page):
         events.display = len(lines) + EVENTS_HEIGHT <= height
         events.paint(context)
 
-    def _paint_problem(self, view: ClusterView) -> None:
+    def _paint_problem(self, view: ClusterView, failure: str) -> None:
         """Show a banner above the list if it may be incomplete or out of date."""
         scan, problems = view.siblings, []
-        if self._failure:
-            problems.append(Text(f"the scan failed and will be retried: {self._failure}", BAD))
+        if failure:
+            problems.append(Text(f"the scan failed and will be retried: {failure}", BAD))
         elif scan and scan.gaps:
             problems.append(
                 Text(f"partial list: {scan.gaps}; some keys may be missing or stale", WARN)
@@ -421,7 +425,7 @@ class ConflictsPage(Page):
     def action_edit(self) -> None:
         """Open the editor on the siblings' merged lines, or on an unsaved draft."""
         conflict = self._conflict_to_resolve()
-        if conflict is None:
+        if conflict is None or self.host.refuse_if_rewound():
             return
         if not all(version.is_complete_text for version in conflict.versions):
             words = command_arguments("resolve", [conflict.key], ["--merge", "CMD"])

@@ -225,7 +225,7 @@ class HintsPage(Page):
         if not queue.pending:
             return None, ""
         if context.kind is FeedKind.REPLAY:
-            return None, "a recording contains only counts"
+            return None, context.no_history("hinted keys", "a recording contains only counts")
         if queue.state == HintState.STALE:
             return None, f"unknown, because {queue.holder} is not responding"
         listing = self._listings.get((queue.holder, queue.target))

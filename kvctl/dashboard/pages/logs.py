@@ -9,6 +9,7 @@ from textual.app import ComposeResult
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.dashboard.actions.context_menu import Menu
+from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.log_repeats import LogEntry, Repeats, collapse_repeats, message_pattern
 from kvctl.dashboard.node_queries import LOG_LINES_MAX, LogLine
 from kvctl.dashboard.pages.base import Lookup, Page, panel
@@ -144,17 +145,19 @@ class LogsPage(Page):
         self._names = tuple(context.view.nodes)
         newest = self._entries[-1] if self._entries else None
         filters = (self._node_filter, self._min_severity, context.filter, self._collapses)
-        inputs = (self._names, filters, newest)
+        inputs = (self._names, filters, newest, context.kind)
         if inputs != self._row_inputs:
             self._row_inputs = inputs
-            runs = self._matching_runs(context)
+            runs = self._matching_runs(context) if context.kind is FeedKind.LIVE else []
             self._texts = {run.first.key: _full_text(context, run) for run in runs}
             self.table.show(
                 COLUMNS,
                 [_row(context, run) for run in runs],
                 context.empty_message(
                     "no matching log entries" if self._entries else "loading...",
-                    "recordings do not include logs; see the timeline page for events",
+                    context.no_history(
+                        "logs", "recordings do not include logs; see the timeline page for events"
+                    ),
                 ),
             )
             self.query_one("#log-nodes", TextPane).show(self._filter_bar())

@@ -234,7 +234,7 @@ class MerklePage(Page):
         if (repairs := current_repairs(context.view)) != self._repairs:
             self._repairs = repairs  # Lookups slow down under load, but must keep up with these.
             self.host.request_lookup()
-        comparison = self._trees.fresh_comparison(context.view)
+        comparison = self._trees.fresh_comparison(context)
         context = replace(context, view=as_of_comparison(context.view, comparison))
         self._paint_repairs(context)
         polled = dict.fromkeys(equal_pairs(context.view), True)

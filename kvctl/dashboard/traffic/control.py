@@ -56,6 +56,7 @@ _MARKS = {
     Outcome.REJECTED: (UNREACHABLE, BAD),
     Outcome.INDETERMINATE: ("?", WARN),
 }
+_STILL_RUNNING = Text("traffic: still running in the present", DIM)
 
 
 class TrafficRun:
@@ -207,7 +208,8 @@ class TrafficControl:
                 run.stop()
             if not run.is_stopping:
                 run.route(lettered_sides(self._monitor.view))
-            pane.show(traffic_line(run, self._app.size.width))
+            is_rewound = self._monitor.is_rewound  # The latest outcomes are not those of the past.
+            pane.show(_STILL_RUNNING if is_rewound else traffic_line(run, self._app.size.width))
             await asyncio.sleep(REFRESH_S)
         if not self._app.is_running:
             return

@@ -19,6 +19,7 @@ from kvctl.dashboard.widgets.glyphs import (
     node_color,
 )
 from kvctl.dashboard.widgets.node_rows import format_age
+from kvctl.dashboard.widgets.time_axis import format_time_of_day
 from kvctl.health.node_states import Condition
 from kvctl.health.quorum_summary import describe_quorum
 from kvctl.text.durations import format_duration
@@ -82,6 +83,9 @@ def _fit_name(cluster: str, verdicts: Sequence[Text], width: int, taken: int) ->
 
 
 def _freshness_text(context: RenderContext) -> Text:
+    if context.rewound_ms is not None:
+        moment = f"{format_time_of_day(context.rewound_ms)}.{context.rewound_ms % 1000 // 100}"
+        return Text(f"REWOUND {moment}", f"bold reverse {WARN}")
     if context.frozen:
         return Text(f"FROZEN +{context.observed_while_frozen}", f"bold reverse {WARN}")
     if context.stale:

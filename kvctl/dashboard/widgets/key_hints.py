@@ -13,6 +13,8 @@ _TEXTUAL_NAMES = {
     ":": "colon",
     "/": "slash",
     "esc": "escape",
+    ",": "comma",
+    ".": "full_stop",
     "<": "less_than_sign",
     ">": "greater_than_sign",
 }

@@ -30,7 +30,13 @@ from kvctl.dashboard.model.throughput_history import (
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, INFO, LINE, OK, PARTITIONED, SEPARATOR, WARN
 from kvctl.dashboard.widgets.node_rows import format_count, format_latency
-from kvctl.dashboard.widgets.time_axis import axis_labels, axis_line, label_lines, with_guides
+from kvctl.dashboard.widgets.time_axis import (
+    axis_labels,
+    axis_line,
+    format_time_of_day,
+    label_lines,
+    with_guides,
+)
 
 SCALE_WIDTH, LEGEND_WIDTH, PLOT_WIDTH_MIN = 8, 17, 10
 TREND_HEADROOM = 1.4
@@ -113,7 +119,8 @@ def chart_lines(context: RenderContext, size: tuple[int, int], node: str = "") -
     # An empty chart has no ticks, because scrolling them would keep an idle dashboard busy.
     is_empty = not labels and not any(any(plot.values) for plot in plots)
     axis = LINE * plot_width if is_empty else axis_line(window, plot_width)
-    lines.append(Text(f"{'└':>{SCALE_WIDTH}}{axis} now", DIM))
+    end = "now" if context.rewound_ms is None else format_time_of_day(context.rewound_ms)
+    lines.append(Text(f"{'└':>{SCALE_WIDTH}}{axis} {end}", DIM))
     return lines + [Text(" " * SCALE_WIDTH) + line for line in footer]
 
 

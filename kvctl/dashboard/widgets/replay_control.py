@@ -1,10 +1,14 @@
 """Replay controls: playback speed, position text and a seek bar with highlights."""
 
+import math
+from dataclasses import dataclass
+
 from rich.text import Text
 from textual.events import Click
 from textual.message import Message
 
-from kvctl.dashboard.feeds.replay import Highlight, ReplayFeed
+from kvctl.dashboard.feeds.recording import Highlight, Recording
+from kvctl.dashboard.feeds.replay import ReplayFeed
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, LINE, OK, WARN, condition_symbol
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 from kvctl.health.node_states import Condition
@@ -46,19 +50,29 @@ MARKS = {
 
 
 class ReplayBar(TextPane):
-    """A clickable seek bar that spans the recording and marks its highlights."""
+    """A clickable seek bar that spans a recording and marks its highlights."""
 
-    class Jumped(Message):
-        """A message posted after a click has changed the playback position."""
+    DEFAULT_CSS = "ReplayBar { display: none; }"
 
-    def __init__(self, feed: ReplayFeed) -> None:
+    @dataclass
+    class Clicked(Message):
+        """A request to move to the moment that the user has clicked."""
+
+        at_ms: int
+
+    def __init__(self) -> None:
         super().__init__(id="replay-bar")
-        self._feed = feed
+        self._span = (0, 0)
+        """The start and the length of the recording as it was last drawn, in ms."""
 
-    def paint(self) -> None:
-        """Draw the bar across the screen, with the current position in reverse video."""
-        recording, width = self._feed.recording, self.app.size.width
+    def paint(self, recording: Recording | None, position_ms: int) -> None:
+        """Draw the bar across the screen, with the position in reverse video, or else hide it."""
+        self.display = recording is not None
+        if recording is None:
+            return
+        width = self.app.size.width
         length_ms = max(1, recording.ended_ms - recording.began_ms)
+        self._span = (recording.began_ms, length_ms)
 
         def cell_at(at_ms: int) -> int:
             return (at_ms - recording.began_ms) * (width - 1) // length_ms
@@ -67,7 +81,7 @@ class ReplayBar(TextPane):
         for at_ms, highlight in recording.highlights:
             cell = cell_at(at_ms)
             marks[cell] = max(highlight, marks.get(cell, highlight))
-        current = cell_at(self._feed.position_ms)
+        current = min(max(0, cell_at(position_ms)), width - 1)  # A history may have moved on.
         line = Text()
         for cell in range(width):
             symbol, style = MARKS[marks[cell]] if cell in marks else (LINE, DIM)
@@ -75,8 +89,7 @@ class ReplayBar(TextPane):
         self.show(line)
 
     def on_click(self, event: Click) -> None:
-        """Seek to the clicked position."""
-        recording = self._feed.recording
-        length_ms = recording.ended_ms - recording.began_ms
-        self._feed.seek(recording.began_ms + length_ms * event.x // max(1, self.size.width - 1))
-        self.post_message(self.Jumped())
+        """Request the end of the clicked cell, so that the view includes the cell's highlight."""
+        began_ms, length_ms = self._span
+        next_cell_ms = math.ceil(length_ms * (event.x + 1) / max(1, self.size.width - 1))
+        self.post_message(self.Clicked(began_ms + next_cell_ms - 1 if event.x else began_ms))

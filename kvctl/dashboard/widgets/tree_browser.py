@@ -70,6 +70,8 @@ class TreeBrowser(Vertical):
         self._compared_ms = 0
         """The time of the view for which `_comparison` was requested."""
         self._requested: tuple[ClusterView, TreePosition] | None = None
+        self._shows_past = False
+        """Whether the last paint was of a past moment, to which the hashes do not apply."""
 
     @property
     def target(self) -> TreePosition | None:
@@ -87,7 +89,7 @@ class TreeBrowser(Vertical):
     def levels(self) -> tuple[LevelDiff, ...]:
         """The fetched levels, up to the first one that is not on the path through the target."""
         target, levels = self.target, self._comparison.levels
-        if target is None:
+        if target is None or self._shows_past:
             return ()
         for index, (diff, position) in enumerate(zip(levels, target.lineage, strict=False)):
             if diff.position != position:
@@ -129,9 +131,10 @@ class TreeBrowser(Vertical):
         self._target = self._requested = None
         self._comparison = TreeComparison()
 
-    def fresh_comparison(self, view: ClusterView) -> TreeComparison:
-        """Return the latest comparison, or an empty one if its hashes are stale."""
-        return self._comparison if view.at_ms - self._compared_ms <= FRESH_MS else TreeComparison()
+    def fresh_comparison(self, context: RenderContext) -> TreeComparison:
+        """Return the latest comparison, or an empty one if it is not of the moment on display."""
+        is_fresh = context.view.at_ms - self._compared_ms <= FRESH_MS
+        return self._comparison if is_fresh and context.kind is FeedKind.LIVE else TreeComparison()
 
     def _neighbor(self, selector: str) -> Widget:
         """Return a widget of this page, which includes the list of pairs."""
@@ -204,8 +207,9 @@ class TreeBrowser(Vertical):
         return True
 
     def paint(self, context: RenderContext) -> None:
+        self._shows_past = context.kind is FeedKind.REPLAY
         age_ms = context.view.at_ms - self._compared_ms
-        roots_match = self.fresh_comparison(context.view).roots_match
+        roots_match = self.fresh_comparison(context).roots_match
         target, tree = self.target, self.query_one(TreePane)
         is_offline = target is not None and not context.offline.isdisjoint(target.pair)
         levels = () if is_offline else self.levels
@@ -242,9 +246,8 @@ class TreeBrowser(Vertical):
         """
         levels = self.levels
         if not levels:
-            is_replay = context.kind is FeedKind.REPLAY
-            reason = "recordings do not include Merkle trees" if is_replay else "loading..."
-            return [*summary, Text(reason, DIM)]
+            reason = context.no_history("Merkle trees", "recordings do not include Merkle trees")
+            return [*summary, Text(reason if self._shows_past else "loading...", DIM)]
         path = [*target.lineage, *(diff.position for diff in levels[target.level + 1 :])]
         expanded = [position.parent for position in path[1:]]
         marks = merkle_tree.TreeMarks(

@@ -10,13 +10,14 @@ from kvctl.dashboard.dialogs.help_text import help_text
 from kvctl.dashboard.feeds.base import STALE_AFTER_MS
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.feeds.replay import ReplayFeed, read_recording
-from kvctl.dashboard.keymap import active_keys, global_footer_keys
+from kvctl.dashboard.keymap import REPLAY_KEYS, REWIND_KEYS, active_keys, global_footer_keys
 from kvctl.dashboard.pages import PAGES, UNNUMBERED_PAGES, page_class
 from kvctl.dashboard.pages.conflicts import ConflictsPage
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.footer import footer_lines
+from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.replay_control import MARKS
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import CLEAR_SCREEN, misrendered_lines
@@ -67,9 +68,9 @@ def test_help_starts_with_the_current_page_and_its_symbols() -> None:
 
 
 def test_help_and_wide_footer_list_every_key_and_symbol() -> None:
-    legend = help_text(OverviewPage(), shell=ShellCommands(""), is_replay=True).plain.partition(
-        "replay bar"
-    )[2]
+    legend = help_text(
+        OverviewPage(), shell=ShellCommands(""), playback=REPLAY_KEYS
+    ).plain.partition("replay bar")[2]
     assert all(f" {symbol} " in legend for symbol, _ in MARKS.values())
     keys = active_keys(ConflictsPage(), can_act=True)
     global_keys = global_footer_keys(can_act=True)
@@ -184,10 +185,10 @@ def test_session_can_be_recorded_and_replayed(tmp_path: Path) -> None:
     run_dashboard(replay, feed=feed, read_only=True)
 
 
-@pytest.mark.parametrize("is_replay", [False, True])
-def test_help_lists_each_key_once(is_replay: bool) -> None:
+@pytest.mark.parametrize("playback", [(), REPLAY_KEYS, REWIND_KEYS])
+def test_help_lists_each_key_once(playback: tuple[Key, ...]) -> None:
     for name in (*PAGES.values(), *UNNUMBERED_PAGES):
-        text = help_text(page_class(name)(), shell=ShellCommands(""), is_replay=is_replay)
+        text = help_text(page_class(name)(), shell=ShellCommands(""), playback=playback)
         styles = (span.style for span in text.spans if isinstance(span.style, Style))
         keys = [style.meta["@click"] for style in styles if style.bold and style.meta]
         assert len(keys) == len(set(keys)) > 30, name

@@ -123,6 +123,32 @@ def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Clust
     assert set(states(cluster).values()) == {UP}
 
 
+def test_browser_rewinds_to_an_outage_that_has_ended(browse: Browse, cluster: Cluster) -> None:
+    with serve_dashboard(cluster, "--writable") as server:
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            await browser.until_true(HAS_FOCUS)
+            cluster.kill("n2")
+            await browser.until(lambda text: "n2 is down" in text)
+            cluster.start("n2")
+            await browser.until(shows_all_up)
+            await browser.press(" ")
+            await browser.until(lambda text: "FROZEN" in text)
+            while "n2 is down" not in browser.text:
+                header = browser.text.splitlines()[0]
+                await browser.press_chord("ArrowLeft", 37)
+                await browser.until(lambda text, old=header: not text.startswith(old))
+            assert browser.text.startswith("REWOUND")
+            await browser.press("K")
+            await browser.until(lambda text: "disabled while rewound" in text)
+            await browser.press(" ")
+            await browser.until(lambda text: text.startswith("LIVE") and shows_all_up(text))
+
+        browse(scenario)
+
+
 def test_the_page_shares_the_keyboard_and_the_clipboard(browse: Browse, cluster: Cluster) -> None:
     cluster.client().put("note", b"draft")
     with serve_dashboard(cluster, "--writable") as server:

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from textual.events import MouseMove, MouseScrollDown, MouseScrollUp
 
-from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
-from kvctl.dashboard.feeds.replay import Recording, ReplayFeed
+from kvctl.dashboard.feeds.recording import Recording
+from kvctl.dashboard.feeds.replay import ReplayFeed
 from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.glyphs import TIMES
 from kvctl.dashboard.widgets.replay_control import ReplayBar
@@ -280,8 +280,7 @@ def test_replay_bar_marks_events_and_seeks_on_click() -> None:
         node_response("n1", BEGAN_MS + 46_000, faults=[cut], conflicts=1),
         event("n1", 9, "node_started", at_ms=BEGAN_MS + 60_000),
     ]
-    header = RecordingHeader(FORMAT_NAME, FORMAT_VERSION, "demo", BEGAN_MS)
-    feed = ReplayFeed(Recording(header, observations), clock=lambda: 0)
+    feed = ReplayFeed(Recording(BEGAN_MS, observations), clock=lambda: 0)
 
     async def scenario(dashboard: Dashboard) -> None:
         bar = dashboard.app.query_one(ReplayBar)

@@ -18,6 +18,7 @@ SAMPLES_PER_RUN = 6
 DIALOG_STEPS_MAX = 12
 """The number of steps after which the explorer leaves a dialog, such as the key browser."""
 SIZES = ((80, 24), (80, 24), (140, 40), (110, 28), (72, 18), (200, 60), (40, 12), (20, 5), (10, 3))
+_REWIND_KEYS = ("left", "right", "comma", "full_stop", "less_than_sign", "greater_than_sign")
 _RAW_WORDS = (
     *(r"$'\xff'", r"$'a\x00b'", "''", "'", "--", "-", "--help", "[/]", "{}", "%s", "@a", "n9"),
     *("0", "-1", "1e999", "nan", "9" * 30, "²", "k" * 1025),
@@ -88,6 +89,7 @@ class Explorer:
             self._resize: 1 if app.size.width >= 72 else 8,
             self._paste: 0.3,
             self._burst: 0.5,
+            self._rewind: 0 if app.monitor.history is None else 2,
         }
         if is_typing(app):
             weights = {self._text: 4, self._submit: 4, self._local_key: 2, self._mouse: 1}
@@ -110,6 +112,11 @@ class Explorer:
 
     def _burst(self) -> Step:
         return "burst", *(self._global_key()[1] for _ in range(3))
+
+    def _rewind(self) -> Step:
+        """Freeze the display if it is live, and move through its history."""
+        freeze = ["space"] if self._app.monitor.frozen is None else []
+        return "press", *freeze, *self._random.choices(_REWIND_KEYS, k=3)
 
     def _command(self) -> Step:
         return "prompt", "colon", self._command_line()

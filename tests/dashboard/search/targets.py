@@ -11,8 +11,10 @@ from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.api import Cluster
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.cli import create_live_app
-from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
-from kvctl.dashboard.feeds.replay import Recording, ReplayFeed
+from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.feeds.base import FeedKind
+from kvctl.dashboard.feeds.recording import Recording
+from kvctl.dashboard.feeds.replay import ReplayFeed
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.steps.settings import parse_settings
 from kvctl.extensions.lab.tui.app import LabApp
@@ -107,11 +109,10 @@ def lab(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
         yield LabApp(run, paints_per_s=0)
 
 
-@contextmanager
-def replay(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
-    """Record a simulated cluster, and replay it from the end. The position moves only on a seek."""
+def _record(start: Start, samples: Sequence[SampleKey]) -> tuple[int, list[Observation]]:
+    """Return the time at which a simulated cluster started, and its observations in order."""
     run = _lab_run(start)
-    header = RecordingHeader(FORMAT_NAME, FORMAT_VERSION, "recorded", run.cluster.wall_ms)
+    began_ms = run.cluster.wall_ms
     observations: list[Observation] = [cluster_observation(run.cluster)]
     for line in (*_setup_steps(start, samples), "time 1s"):
         run.take(line)
@@ -119,11 +120,43 @@ def replay(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
             observations += (cluster_observation(run.cluster), *node_observations(run.cluster))
     observations += (*run.cluster.node_events, *build_view(run).operations)
     observations.append(LabLookups(run).conflicts())
-    observations += _client_rows(header.began_ms, run.cluster.wall_ms)
-    recording = Recording(header, sorted(observations, key=lambda item: item.at_ms))
+    observations += _client_rows(began_ms, run.cluster.wall_ms)
+    return began_ms, sorted(observations, key=lambda item: item.at_ms)
+
+
+@contextmanager
+def replay(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
+    """Record a simulated cluster, and replay it from the end. The position moves only on a seek."""
+    recording = Recording(*_record(start, samples))
     feed = ReplayFeed(recording, clock=lambda: 0)
     feed.seek(recording.ended_ms)
     yield KvctlApp(feed, clock=lambda: 0, paints_per_s=0)
+
+
+class _RewoundFeed:
+    """A live feed that delivers all of its observations at once, and then rewinds by a step."""
+
+    kind = FeedKind.LIVE
+
+    def __init__(self, began_ms: int, observations: Sequence[Observation]) -> None:
+        self.now_ms = began_ms
+        self._observations = observations
+
+    async def run(self, monitor: FeedMonitor) -> None:
+        for observation in self._observations:
+            self.now_ms = max(self.now_ms, observation.at_ms)
+            monitor.observe(observation)
+        monitor.toggle_freeze()
+        monitor.step(-1)
+
+
+@contextmanager
+def rewound(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
+    """Show a simulated cluster as if it were live, and start in the past. It has no engine."""
+    feed = _RewoundFeed(*_record(start, samples))
+    app = KvctlApp(feed, clock=lambda: feed.now_ms, paints_per_s=0)
+    app.monitor._can_rewind = True
+    yield app
 
 
 def _client_rows(began_ms: int, ended_ms: int) -> Iterator[ClientLoad]:
@@ -197,11 +230,12 @@ def _prepare(cluster: Cluster, start: Start, samples: Sequence[SampleKey]) -> Kv
 TARGETS: dict[str, Target] = {
     "lab": lab,
     "replay": replay,
+    "rewound": rewound,
     "live": live,
     "temporary": temporary,
     "cassandra": cassandra,
 }
-SIMULATED_TARGETS = ("lab", "replay")
+SIMULATED_TARGETS = ("lab", "replay", "rewound")
 """The targets on which the same steps always have the same result."""
 PERSISTENT_TARGETS = ("live", "cassandra")
 """The targets whose cluster a shell can reach, with `-c CLUSTER`."""

@@ -16,16 +16,18 @@ from tests.dashboard.search.targets import STARTS
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.sample("lab-empty", "replay-partition", ci=("lab-two-dcs", "live-dead-nodes"))
+@pytest.mark.sample(
+    "lab-empty", "replay-partition", "rewound-recovery", ci=("lab-two-dcs", "live-dead-nodes")
+)
 @pytest.mark.parametrize("start", STARTS)
-@pytest.mark.parametrize("target", ["lab", "replay", "live"])
+@pytest.mark.parametrize("target", ["lab", "replay", "rewound", "live"])
 def test_explorer(target: str, start: str) -> None:
     seed = list(STARTS).index(start)
     check(explore(choose_case(target, seed, start), seed, steps=40))
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("target", ["lab", "replay", "live", "temporary", "cassandra"])
+@pytest.mark.parametrize("target", ["lab", "replay", "rewound", "live", "temporary", "cassandra"])
 def test_explorer_with_a_fresh_seed(target: str) -> None:
     seed, start = secrets.randbelow(10**9), ""
     if target == "cassandra":

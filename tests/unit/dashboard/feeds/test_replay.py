@@ -13,7 +13,8 @@ from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.feeds.base import FeedError
 from kvctl.dashboard.feeds.recorder import EVENTS_PER_S_MAX, FeedRecorder
-from kvctl.dashboard.feeds.replay import CHECKPOINT_EVERY, Recording, ReplayFeed, read_recording
+from kvctl.dashboard.feeds.recording import CHECKPOINT_EVERY, Recording
+from kvctl.dashboard.feeds.replay import ReplayFeed, read_recording
 from kvctl.errors import NewerFormatError
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
