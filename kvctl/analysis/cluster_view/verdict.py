@@ -55,7 +55,8 @@ def verdict(view: ClusterView, sides: Mapping[str, Ranges]) -> Verdict:
 
     caveats = view.assessment.caveats
     problems = failures + notices or ([] if faults else list(caveats))
-    losses = describe_availability(sides, noun, is_exact=not caveats)
+    is_exact = not (caveats or _relies_on_suspect(view))
+    losses = describe_availability(sides, noun, is_exact=is_exact)
     if not (problems or faults or losses):
         count = len(view.nodes)
         return Verdict("ok", [f"all {count} nodes are up" if count > 1 else "the node is up"])
@@ -63,12 +64,25 @@ def verdict(view: ClusterView, sides: Mapping[str, Ranges]) -> Verdict:
         effects = losses
     elif warnings or keyspaces or "corrupt" in failed_states:
         effects = [""]  # Requests may fail even though every range has its quorums.
-    elif caveats:
+    elif not is_exact:
         effects = ["requests may fail"]
     else:
         effects = [f"all {noun} are available"]
     versions = _versions(problems, faults, effects)
     return Verdict("failure" if failures or losses else "notice", versions)
+
+
+def _relies_on_suspect(view: ClusterView) -> bool:
+    """Return True if the prediction has a node reach a suspect that it has lost contact with.
+
+    Peers notice a crash at once, but the node's last response stands until its next poll times out.
+    """
+    conditions, reach = view.assessment.conditions, view.assessment.impairments.reach
+    return any(
+        conditions.get(name) is Condition.SUSPECT and name in reach[peer] and report.state != "up"
+        for peer in reach
+        for name, report in view.liveness[peer].items()
+    )
 
 
 def _describe_lateness(view: ClusterView, except_for: Collection[str]) -> list[str]:

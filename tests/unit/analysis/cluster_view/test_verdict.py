@@ -12,6 +12,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
     cut_fault,
+    liveness_view,
     no_response,
     node_response,
     view_after,
@@ -128,3 +129,19 @@ def test_a_paused_node_is_not_merely_late() -> None:
     )
     severity, texts = verdict(view, {"": (AVAILABLE,)})
     assert (severity, texts[0]) == ("failure", "n2 is paused; all keys are available")
+
+
+def test_no_availability_is_claimed_between_a_crash_and_the_poll_that_finds_it() -> None:
+    members = liveness_view(n2="suspect")
+    peers = (node_response(name, BEGAN_MS + 2000, members=members) for name in ("n1", "n3", "n4"))
+    view = view_after(*all_up(), *peers)
+    assert verdict(view, {"": (AVAILABLE,)}).texts[0] == "n2 is suspect; requests may fail"
+    assert "at most 50% of keys" in verdict(view, {"": (AVAILABLE, UNAVAILABLE)}).texts[0]
+
+
+def test_a_cut_that_explains_a_suspicion_leaves_the_prediction_exact() -> None:
+    members, peers = liveness_view(n2="suspect"), ("n1", "n3", "n4")
+    faults = [cut_fault(*(("n2", name) for name in peers))]
+    polls = (node_response(name, BEGAN_MS + 2000, members=members, faults=faults) for name in peers)
+    text = verdict(view_after(*all_up(), *polls), {"": (AVAILABLE,)}).texts[0]
+    assert text.startswith("n2 is suspect") and text.endswith("all keys are available")
