@@ -22,6 +22,10 @@ RECENT_MS = 3000
 """The period that the current rate and latency cover."""
 SPANS_MS = (30_000, 45_000, 60_000, 90_000, 120_000, 180_000, 240_000, 300_000)
 """The durations that a window can have."""
+SHORT_SPANS_MS = (10_000, 15_000, 20_000)
+"""The further durations for a run that has just begun."""
+SERIES_GAP_MS = 30_000
+"""The longest pause between two runs that are charted together."""
 UNEVENTFUL_SPAN_MS = 120_000
 """The longest window, unless an incident is older."""
 LEAD_IN_MS = 5000
@@ -98,7 +102,10 @@ def charted_runs(view: ClusterView, window: Window) -> list[ClientRun]:
 
 
 def choose_window(view: ClusterView, marked_ms: Iterable[int]) -> Window:
-    """Return the shortest window that shows the recent requests, failures and marked times."""
+    """Return the shortest window that shows the recent requests, failures and marked times.
+
+    A chart of kvctl's own clients has nothing to show from before they started, so it starts there.
+    """
     longest = Window(reported_until_ms(view), SPANS_MS[-1])
     histories: list[Sequence[LoadSample]] = [run.samples for run in view.client_runs.values()]
     histories += [view.without_setup(node.load) for node in view.nodes.values()]
@@ -110,7 +117,22 @@ def choose_window(view: ClusterView, marked_ms: Iterable[int]) -> Window:
         min(longest.end_ms - busy_since_ms, UNEVENTFUL_SPAN_MS),
         longest.end_ms - min(incidents_ms, default=longest.end_ms) + LEAD_IN_MS,
     )
-    return next((Window(longest.end_ms, span) for span in SPANS_MS if span >= needed_ms), longest)
+    spans_ms: Sequence[int] = SPANS_MS
+    if (began_ms := _traffic_began_ms(charted_runs(view, longest))) is not None:
+        needed_ms, spans_ms = min(needed_ms, longest.end_ms - began_ms), SHORT_SPANS_MS + SPANS_MS
+    return next((Window(longest.end_ms, span) for span in spans_ms if span >= needed_ms), longest)
+
+
+def _traffic_began_ms(runs: Iterable[ClientRun]) -> int | None:
+    """Return when the latest series of runs began its workload, or None if none has."""
+    measured = [run.samples for run in runs if run.samples]
+    began_ms = None
+    for samples in sorted(measured, key=lambda samples: samples[-1].at_ms, reverse=True):
+        if began_ms is None:
+            began_ms = samples[0].began_ms
+        elif began_ms - samples[-1].at_ms <= SERIES_GAP_MS:
+            began_ms = min(began_ms, samples[0].began_ms)
+    return began_ms
 
 
 def samples_in(histories: Histories, window: Window) -> Iterator[LoadSample]:

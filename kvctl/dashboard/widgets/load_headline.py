@@ -1,14 +1,13 @@
 """The lines above the load chart: any current alarm, and what the recent incidents cost.
 
-    FAILING  since 12:00:31 (killed n2): 321 of 900 requests failed
-      963 attempts got an error from n1 (no quorum); clients can retry
     12:00:10 for 12s (n1,n2,n3 crashed): no node was running for 12s; cost unknown
+    FAILING  since 12:00:31 (killed n2): 321 of 900 requests failed
     2 more since 11:58:02: 35 requests failed
 
 The sentences are those of an incident's summary. An incident with several causes has a line for
-each phase that had a cost. The worst comes first, unless requests are failing now, and the last
-line counts those for which there is no room. A line that is too wide loses its last clauses, which
-are the least important.
+each phase that had a cost. The lines are in time order. If there are too many, the current one and
+the worst ones stay, and the last line counts the others. A line that is too wide loses its last
+clauses, which are the least important.
 """
 
 import math
@@ -22,7 +21,7 @@ from kvctl.analysis.timeline.cause_text import name_cause, name_phase
 from kvctl.analysis.timeline.impact import Impact, measure_impacts
 from kvctl.analysis.timeline.incident_cost import describe_attempts, name_clients
 from kvctl.analysis.timeline.incidents import Incident
-from kvctl.dashboard.model.load_alarm import load_alarm
+from kvctl.dashboard.model.load_alarm import Alarm, load_alarm
 from kvctl.dashboard.model.throughput_history import SPANS_MS, runs_in, samples_in, total_load
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, ELLIPSIS, PLAIN, WARN
@@ -54,18 +53,25 @@ def load_headlines(
     )
     room = min(lines_max, LINES_MAX) - len(notes) - bool(alarm and not is_merged)
     listed = periods if len(periods) <= room else periods[: max(1, room - 1)]
-    lines = list(map(_cost_line, listed))
-    if others := periods[len(listed) :]:
+    others = periods[len(listed) :]
+    has_room = 0 < len(listed) < room - bool(others) and not periods[0].incident.is_divided
+    lines = [] if alarm is None or is_merged else [_alarm_line(alarm)]
+    for period in sorted(listed, key=attrgetter("impact.span")):
+        line, is_foremost = _cost_line(period), period is periods[0]
+        lines.append(_alarm_line(alarm, line) if alarm and is_merged and is_foremost else line)
+        if is_foremost and has_room and (attempts := describe_attempts(period.incident)):
+            lines.append(Text(f"  {attempts}", DIM))
+    if others:
         lines.append(_count_others([period.impact for period in others]))
-    has_room = 0 < len(lines) < room and not periods[0].incident.is_divided
-    if has_room and (attempts := describe_attempts(periods[0].incident)):
-        lines.insert(1, Text(f"  {attempts}", DIM))
-    if alarm:
-        color = BAD if alarm.is_severe else WARN
-        text = lines.pop(0) if is_merged else Text(alarm.text, f"bold {color}")
-        lines.insert(0, Text.assemble((f" {alarm.badge} ", f"bold reverse {color}"), " ", text))
     lines = [_drop_clauses(line, width) for line in lines]
     return [*lines, *notes][:lines_max] or [_no_failures(context)]
+
+
+def _alarm_line(alarm: Alarm, cost: Text | None = None) -> Text:
+    """Return the alarm's badge, followed by the cost of its incident or else by its own text."""
+    color = BAD if alarm.is_severe else WARN
+    text = cost or Text(alarm.text, f"bold {color}")
+    return Text.assemble((f" {alarm.badge} ", f"bold reverse {color}"), " ", text)
 
 
 def _drop_clauses(line: Text, width: float) -> Text:

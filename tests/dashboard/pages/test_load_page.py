@@ -78,7 +78,7 @@ def test_the_chart_and_the_timeline_say_whose_requests_failed(
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("8")
-        for text in ("requests from T in the last 30s", "15 of 15 requests failed", "10 rejected"):
+        for text in ("requests from T in the last 10s", "15 of 15 requests failed", "10 rejected"):
             assert text in dashboard.text
         assert [row.key for row in dashboard.app.page.table.rows] == ["n1", "n2", "n3"]
         await dashboard.press("6", "v")

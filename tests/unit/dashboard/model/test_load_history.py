@@ -160,3 +160,15 @@ def test_frequent_polls_do_not_take_the_chart_from_a_run_that_is_late_to_report(
 def test_the_window_reaches_back_to_a_fault_that_cost_nothing() -> None:
     load = ScriptedLoad().run(1, n1=IDLE, n2=IDLE, n3=IDLE).operator("killed", "n3")
     assert load.run(50, n1=IDLE, n2=IDLE).context().load_window.span_ms == 60_000
+
+
+def test_the_window_starts_at_the_traffic_and_not_at_older_faults() -> None:
+    load = outage().run(100, n1=IDLE, n2=IDLE, n3=IDLE).clients(T=HEALTHY)
+    assert load.run(8, n1=SERVING, n2=IDLE, n3=IDLE).context().load_window.span_ms == 10_000
+    assert load.run(35, n1=SERVING, n2=IDLE, n3=IDLE).context().load_window.span_ms == 45_000
+
+
+@pytest.mark.parametrize(("pause_s", "span_ms"), [(30, 60_000), (31, 10_000)])
+def test_runs_in_quick_succession_share_the_window(pause_s: int, span_ms: int) -> None:
+    load = ScriptedLoad().clients(a=HEALTHY).run(10, n1=SERVING).clients().run(pause_s, n1=IDLE)
+    assert load.clients(b=HEALTHY).run(10, n1=SERVING).context().load_window.span_ms == span_ms

@@ -95,7 +95,7 @@ def test_the_kinds_of_failure_share_a_plot_and_have_the_colors_of_their_legend()
     legend = lines[1:4]
     assert [line.plain[39:] for line in legend] == ["38 rejected", "20 unknown", "2 wrong"]
     rejected, unknown, wrong = (line.get_style_at_offset(Console(), 39).color for line in legend)
-    columns = [legend[-1].get_style_at_offset(Console(), x).color for x in range(32, 38)]
+    columns = [legend[-1].get_style_at_offset(Console(), x).color for x in range(21, 38, 3)]
     assert columns == [rejected, rejected, unknown, unknown, wrong, wrong] and len({*columns}) == 3
 
 
@@ -127,7 +127,7 @@ def test_a_node_has_a_chart_of_its_own_responses() -> None:
 
 
 def test_the_legends_say_that_the_clients_figures_are_of_requests() -> None:
-    lines = chart(ScriptedLoad().clients(a=HEALTHY).run(5, n1=SERVING).context(), height=30)
+    lines = chart(ScriptedLoad().clients(a=HEALTHY).run(25, n1=SERVING).context(), height=30)
     legends = [line[39:] for line in lines if "└" not in line and line[39:]]
     assert legends[:2] == ["100/s ok", "requests"] and legends[-1] == "ok, end to end"
     lines = chart(ScriptedLoad().clients(a={"rejected": 9}).run(5).context(), height=30)

@@ -114,16 +114,21 @@ def test_an_outage_longer_than_the_history_keeps_its_total() -> None:
     assert len(load.context().view.client_runs["a"].samples) == LOAD_MAX
 
 
-def test_current_failures_come_first_then_the_worst_and_the_rest_are_counted() -> None:
+def test_incidents_are_in_time_order_and_the_mildest_give_way() -> None:
     load = benchmarked()
-    for count in (500, 20, 30):
+    for count in (20, 500, 30):
         load.clients(a={"ok": 9, "rejected": count}).run(2, n1=IDLE).clients(a=HEALTHY).run(
             12, n1=SERVING
         )
     load.clients(a={"rejected": 1}).run(1, n1=REJECTING)
     assert [line.partition(" of ")[0] for line in headlines(load)] == [
+        *(f"TIME for 2s: {count}" for count in ("40", "1,000", "60")),
         "FAILING  since TIME: 1",
-        *(f"TIME for 2s: {count}" for count in ("1,000", "60", "40")),
+    ]
+    assert [line.partition(" of ")[0] for line in headlines(load, lines_max=3)] == [
+        "TIME for 2s: 1,000",
+        "FAILING  since TIME: 1",
+        "2 more since TIME: 100 requests failed",
     ]
     assert headlines(load, lines_max=2)[1] == "3 more since TIME: 1,100 requests failed"
 
@@ -225,15 +230,16 @@ def test_a_time_without_responses_has_an_unknown_cost() -> None:
 
 
 @pytest.mark.parametrize("has_standing_fault", [False, True])
-def test_an_outage_without_load_leads_a_few_failures(has_standing_fault: bool) -> None:
+def test_an_outage_without_load_outranks_a_few_failures(has_standing_fault: bool) -> None:
     load = benchmarked().operator("paused", *["n3"] * has_standing_fault)
     load.clients(a={"ok": 97, "rejected": 3, "is_last": True}).run(1, n1=SERVING)
     load.clients().run(15, n1=IDLE).operator(
         "killed", "n1", "n2", *["n3"] * (not has_standing_fault)
     )
     load.run(12).operator("started", "n1", "n2").run(5, n1=IDLE)
-    worst, other = headlines(load)
-    assert "no node was running for 12s" in worst and "3 of 100 requests failed" in other
+    earlier, worst = headlines(load)
+    assert "no node was running for 12s" in worst and "3 of 100 requests failed" in earlier
+    assert headlines(load, lines_max=1) == [worst]
 
 
 @pytest.mark.parametrize(
