@@ -13,7 +13,7 @@ from kvctl.cli.diagnosis import name_the_cause
 from kvctl.cluster.hint_states import HintDiagnoser
 from kvctl.cluster.monitoring.cluster_check import assess_cluster
 from kvctl.demos.command_executor import run_on_engine
-from kvctl.extensions.gateways.http.health import check_health
+from kvctl.extensions.gateways.http.health import PROMPT_S, check_health
 from kvctl.extensions.lab.engine.cluster import LabEngine
 from kvctl.extensions.lab.steps.admin_client import LabConnections
 from kvctl.extensions.lab.steps.session import Run
@@ -29,6 +29,7 @@ from kvctl_node.errors import UNREACHABLE_HINT, UnavailableError
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.client_messages import ClientDescribe, ClientStatus, StatusDone
 from kvctl_node.protocol.status import PeerSnapshot
+from tests.support.stalling_loop import StallingLoop
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES
 from tests.unit.health.injected_faults import between
 
@@ -158,20 +159,22 @@ def test_hints_call_a_running_target_late_and_one_without_a_process_down() -> No
     assert diagnosis("paused") == ("target down", "no response from n2")
 
 
+@pytest.mark.parametrize("are_all_late", [False, True])
 @pytest.mark.parametrize("is_cut_off", [False, True])
 def test_health_waits_for_a_silent_node_only_while_its_peers_reach_it(
-    is_cut_off: bool, monkeypatch: pytest.MonkeyPatch
+    is_cut_off: bool, are_all_late: bool
 ) -> None:
     engine, cluster = noticed(cut(*between(["n1"], NAMES).links) if is_cut_off else cut())
-    monkeypatch.setattr("kvctl.extensions.gateways.http.health.PROMPT_S", 0.01)
+    delays_s = dict.fromkeys(NAMES, 1.5 * PROMPT_S if are_all_late else 0) | {"n1": 2 * PROMPT_S}
 
     class BusyPoller(SimulatedPoller):
         async def query(self, name: str, request):
-            if name == "n1":
-                await (asyncio.Event().wait() if is_cut_off else asyncio.sleep(0.05))
+            await asyncio.sleep(delays_s[name])
             return await SimulatedPoller.query(self, name, request)
 
-    health = asyncio.run(check_health(BusyPoller(cluster), engine.config))
+    health = asyncio.run(
+        check_health(BusyPoller(cluster), engine.config), loop_factory=StallingLoop
+    )
     assert (health.status, health.responding) == (("degraded", 4) if is_cut_off else ("ok", 5))
 
 

@@ -117,11 +117,15 @@ async def _poll(client: PollingClient, config: ClusterConfig) -> ClusterStatus:
 
     async with asyncio.TaskGroup() as group:
         polls = {name: group.create_task(poll_node(name)) for name in config.names}
-        await asyncio.wait(polls.values(), timeout=PROMPT_S)
-        if replies and len(replies) < len(polls):
-            serving = assess_status(current_status(), config).impairments.serving
-            for name in polls.keys() - serving:
-                polls[name].cancel()
+        _, pending = await asyncio.wait(polls.values(), timeout=PROMPT_S)
+        while pending:  # Any reply can show that no peer reaches a silent node.
+            if replies:
+                serving = assess_status(current_status(), config).impairments.serving
+                if pending.isdisjoint(polls[name] for name in serving if name in polls):
+                    break
+            _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+        for poll in pending:
+            poll.cancel()
     if not replies:
         raise ClusterUnreachableError(
             f"no node of cluster {config.name!r} responded",

@@ -1,31 +1,13 @@
 """Tests that a poll's deadline and round-trip time exclude the dashboard's own lag."""
 
 import asyncio
-import selectors
 from collections.abc import Sequence
 from contextlib import suppress
 
 import pytest
 
 from kvctl.dashboard.feeds.deadline import PollDeadline
-
-
-class StallingLoop(asyncio.SelectorEventLoop):
-    """A loop on a simulated clock, whose waits last longer than requested by the given stalls."""
-
-    def __init__(self, stalls_s: Sequence[float]) -> None:
-        self.now_s = 0.0
-        stalls, selector = iter(stalls_s), selectors.SelectSelector()
-
-        def wait(timeout: float | None = None) -> list[object]:
-            self.now_s += timeout + next(stalls, 0.0) if timeout else 0.0
-            return []
-
-        selector.select = wait
-        super().__init__(selector)
-
-    def time(self) -> float:
-        return self.now_s
+from tests.support.stalling_loop import StallingLoop
 
 
 def poll(steps_s: Sequence[float], stalls_s: Sequence[float] = ()) -> tuple[bool, float | None]:
