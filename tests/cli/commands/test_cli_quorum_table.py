@@ -96,6 +96,12 @@ def test_unusual_settings_get_a_row_of_their_own(kvctl: Command, home: Path) -> 
     assert {(row["get"], row["put"]) for row in everyone} == {(0, 0)}
 
 
+def test_quorums_that_add_up_to_n_do_not_overlap(kvctl: Command, home: Path) -> None:
+    with faulty_store(home, plain_config(3, quorum=QuorumConfig(3, 1, 2, "strict"))):
+        table = rows(kvctl, "kill n1")
+    assert (table["1 2 strict"][-1], table["2 2 strict"][-1]) == ("possible: R+W <= N", "no")
+
+
 def test_the_faults_in_force_count(kvctl: Command, home: Path) -> None:
     with faulty_store(home, plain_config(5)) as store:
         together, alone = rows(kvctl, "kill n1 n2"), rows(kvctl, "pause n2")

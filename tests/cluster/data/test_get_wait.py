@@ -47,6 +47,19 @@ def test_a_cluster_that_appears_at_once_is_found(create, monkeypatch):
     assert Command(monkeypatch)("get", "k", "--wait", "1m").text == "v"
 
 
+def test_the_wait_outlasts_down_and_up(create, monkeypatch):
+    cluster = create("default")
+
+    def restart_and_write():
+        cluster.up()
+        with cluster.client() as client:
+            client.put("k", "v")
+
+    # The attempt between these steps finds the cluster unreachable.
+    between_polls(monkeypatch, cluster.down, restart_and_write)
+    assert Command(monkeypatch)("get", "k", "--wait", "1m", "--timeout", "1s").text == "v"
+
+
 def test_only_a_cluster_that_is_being_created_outlasts_the_grace_period(create, monkeypatch):
     monkeypatch.setattr(get_wait, "CREATION_GRACE_S", 0)
     run, directory = Command(monkeypatch), cluster_directory("new")
