@@ -45,6 +45,8 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 os.environ.pop("CI", None)  # It suppresses kvctl's prompts.
+# With it, a command would load more modules while another worker uses a cluster fixture.
+os.environ.pop("PYTEST_VERSION", None)
 for _name in ("NO_COLOR", "KVCTL_THEME", "TEXTUAL_THEME"):  # They change the dashboard's screens.
     os.environ.pop(_name, None)
 os.environ["KVCTL_FAIL_FAST"] = "1"  # The dashboard must not survive a bug.

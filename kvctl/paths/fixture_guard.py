@@ -7,14 +7,18 @@ fixtures is guarded in the same way.
 
 A test can clear its environment, so the guard is kept in three places:
 
-* In memory, for the test's process. Clients check it before each request, because they may be older
-  than the test.
+* In memory, for the test's process.
 * In an environment variable, for child processes.
-* In a file that is named after the test's process, for a descendant that has lost that variable.
-  One that was given a `KVCTL_HOME` without it has been sent there on purpose.
+* In a file that is named after the test's process, for a descendant that has lost that variable, or
+  that is older than the test. One that was given a new environment with a `KVCTL_HOME` has been
+  sent there on purpose.
+
+A client may be older than the test, so it checks the guard before each request, both in the test's
+process and in the workers of a pool.
 """
 
 import os
+import sys
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -23,6 +27,8 @@ import msgspec
 from kvctl_node.errors import InvalidRequestError
 
 GUARD_VARIABLE = "KVCTL_TEST_GUARD"
+_PYTEST_VARIABLE = "PYTEST_VERSION"
+"""A variable that pytest sets for the whole session, so that only a new environment lacks it."""
 
 
 class Location(NamedTuple):
@@ -42,11 +48,20 @@ class Guard(msgspec.Struct, frozen=True):
 
     homes: frozenset[str]
     urls: frozenset[str] = frozenset()
+    """The digests of the URLs, which may contain passwords."""
     own: frozenset[Location] = frozenset()
 
     def forbids(self, location: Location) -> bool:
-        is_everyday = location.place in self.homes or location.place in self.urls
-        return is_everyday and location not in self.own
+        if self.urls and url_digest(location.place) in self.urls:
+            return True
+        return location.place in self.homes and location not in self.own
+
+
+def url_digest(url: str) -> str:
+    """Return the form in which a guard stores a URL."""
+    from hashlib import sha256  # noqa: PLC0415 - keeps `kvctl get` fast
+
+    return sha256(os.fsencode(url)).hexdigest()
 
 
 active: Guard | None = None
@@ -70,7 +85,8 @@ def current_guard() -> Guard | None:
     if active is not None:
         return active
     text = os.environ.get(GUARD_VARIABLE)
-    if not text and not os.environ.get("KVCTL_HOME") and _has_guard_files():
+    is_on_purpose = os.environ.get("KVCTL_HOME") and _PYTEST_VARIABLE not in os.environ
+    if not text and not is_on_purpose and _has_guard_files():
         from kvctl.paths.guard_files import read_ancestor_guard  # noqa: PLC0415 - keeps `kvctl get` fast
 
         text = read_ancestor_guard(guard_directory())
@@ -91,7 +107,8 @@ def reject_guarded(location: Location) -> None:
     if location.place in guard.homes:
         subject = f"the everyday home {location.place}"
     hint = (
-        "keep the KVCTL_HOME and KVCTL_CLUSTER that the fixture sets"
+        "keep the KVCTL_HOME and KVCTL_CLUSTER that the fixture sets, and start child processes "
+        "and pools after it"
         if guard.own
         else "request the cluster fixture before this one, and connect only after it has returned"
     )
@@ -109,6 +126,12 @@ def reject_guarded_home(home: Path) -> None:
         reject_guarded(location)
 
 
+def _is_worker_of_pytest() -> bool:
+    """Return whether this is a worker of `multiprocessing` that descends from pytest."""
+    workers = sys.modules.get("multiprocessing.process")
+    return bool(workers and workers.parent_process() and _PYTEST_VARIABLE in os.environ)
+
+
 class GuardedClient:
     """The base of every client, which calls `_check_cluster` before it starts a request."""
 
@@ -117,7 +140,10 @@ class GuardedClient:
     """The client's cluster if the environment chose its home, and None if the caller did."""
 
     def _check_cluster(self) -> None:
-        if active is not None and self._default_location and active.forbids(self._default_location):
+        if self._default_location is None:
+            return
+        guard = current_guard() if _is_worker_of_pytest() else active
+        if guard is not None and guard.forbids(self._default_location):
             raise InvalidRequestError(
                 "this client was created before the test's cluster fixture, for example at import "
                 f"time, so it would use cluster {self.cluster!r} instead of the test's cluster",

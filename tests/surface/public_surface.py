@@ -14,7 +14,6 @@ from unittest import mock
 
 import msgspec
 
-import kvctl.extensions.pytest_plugin
 from kvctl.cli.commands.schema import SCHEMAS, build_schema
 from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parsing import group_parameters
@@ -26,6 +25,8 @@ from kvctl.engine.operator_events import OPERATOR_EVENT_KINDS
 from kvctl.errors import ExitCode
 from kvctl.extensions.lab.assertions.metrics import METRICS
 from kvctl.extensions.lab.steps.grammar import STEPS
+from kvctl.extensions.pytest_plugin import options as plugin_options
+from kvctl.extensions.pytest_plugin import plugin
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import EVENT_KINDS
@@ -114,11 +115,9 @@ def _schema_fields(schema, definitions, path: str, enclosing=()) -> Iterator[str
 
 
 def _fixtures() -> Iterator[str]:
-    yield from (
-        f"fixture {name}" for name in vars(kvctl.extensions.pytest_plugin) if name[:6] == "kvctl_"
-    )
+    yield from (f"fixture {name}" for name in vars(plugin) if name[:6] == "kvctl_")
     parser = mock.Mock()
-    kvctl.extensions.pytest_plugin.pytest_addoption(parser)
+    plugin_options.register(parser)
     yield from (f"pytest-option {call.args[0]}" for call in parser.getgroup().addoption.mock_calls)
     yield from (f"pytest-ini {call.args[0]}" for call in parser.addini.mock_calls)
 

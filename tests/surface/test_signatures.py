@@ -16,7 +16,7 @@ from unittest import mock
 
 import pytest
 
-import kvctl.extensions.pytest_plugin
+import kvctl.extensions.pytest_plugin.plugin
 from tests.support.import_check import PACKAGES, module_names
 from tests.surface.public_surface import _exported_paths, _is_ours, _own_classes
 
@@ -28,7 +28,7 @@ def documented() -> list:
     exported = map(pkgutil.resolve_name, _exported_paths())
     plugin = [
         inspect.unwrap(value)
-        for name, value in vars(kvctl.extensions.pytest_plugin).items()
+        for name, value in vars(kvctl.extensions.pytest_plugin.plugin).items()
         if name.startswith(("kvctl_", "pytest_"))
     ]
     return list(dict.fromkeys(value for value in (*exported, *plugin) if _is_ours(value)))

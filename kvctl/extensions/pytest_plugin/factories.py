@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from kvctl.extensions.pytest_plugin import old_pytest
 from kvctl.extensions.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.extensions.pytest_plugin.options import given, with_common_options
 from kvctl.extensions.pytest_plugin.selection import fixture_cluster
@@ -59,6 +60,7 @@ def kvctl_proc(**options: Any) -> "Callable[[pytest.FixtureRequest], Iterator[Cl
         a wider-scoped fixture uses the cluster, only the faults that tests left are undone.
         Configure the cluster with the `--kvctl-*` options or the `kvctl_*` ini settings.
         """
+        old_pytest.reject()
         config = request.config
         configured = given(config, "nodes", "replicas", "r", "w", "mode")
         arguments = with_common_options(config, configured | options)

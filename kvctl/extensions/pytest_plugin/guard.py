@@ -11,8 +11,9 @@ import msgspec
 import pytest
 
 from kvctl.errors import HomeError
+from kvctl.extensions.pytest_plugin.fork_server import pass_environment_to_workers
 from kvctl.paths import fixture_guard, home_directory
-from kvctl.paths.fixture_guard import GUARD_VARIABLE, Guard, Location, guard_directory
+from kvctl.paths.fixture_guard import GUARD_VARIABLE, Guard, Location, guard_directory, url_digest
 from kvctl.paths.guard_files import guard_file
 
 _HOME_VARIABLES = ("KVCTL_HOME", "XDG_STATE_HOME", "HOME")
@@ -24,7 +25,7 @@ def everyday_guard(environments: Iterable[Mapping[str, str]]) -> Guard:
     homes, urls = set(), set()
     for variables in environments:
         if "://" in (cluster := variables.get("KVCTL_CLUSTER", "")):
-            urls.add(cluster)
+            urls.add(url_digest(cluster))
         for removed in range(len(_HOME_VARIABLES) + 1):
             kept = {
                 name: variables[name] for name in _HOME_VARIABLES[removed:] if name in variables
@@ -40,14 +41,14 @@ def enforce(everyday: Guard, clusters: Iterable[tuple[Path, str]]) -> Iterator[N
     """Guard this process and its descendants during the block, except for the test's clusters."""
     own = frozenset(Location.in_home(home, name) for home, name in clusters)
     guard = msgspec.structs.replace(everyday, own=own)
-    without_passwords = msgspec.structs.replace(guard, urls=frozenset())
+    text = msgspec.json.encode(guard).decode()
+    pass_environment_to_workers()
     with pytest.MonkeyPatch.context() as patch, ExitStack() as published:
         try:
-            text = msgspec.json.encode(without_passwords).decode()
             published.enter_context(guard_file(guard_directory(), text))
         except OSError as error:
             message = f"a child process with a new environment can reach the everyday home: {error}"
             warnings.warn(message, pytest.PytestWarning, stacklevel=1)
         patch.setattr(fixture_guard, "active", guard)
-        patch.setenv(GUARD_VARIABLE, msgspec.json.encode(guard).decode())
+        patch.setenv(GUARD_VARIABLE, text)
         yield

@@ -65,7 +65,8 @@ class SimulationReport:
             self._coverage.append(f"{report.nodeid}: {tried}{gaps}")
             self._untried.update(untried)
 
-    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+    # pluggy evaluates unquoted annotations, and this name is new in pytest 8.4.
+    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
         """List the coverage and the notes. A note that a test's parameters share is shown once."""
         if self._coverage and terminalreporter.config.getoption("verbose", 0) > 0:
             terminalreporter.section("kvctl.simulate coverage")

@@ -14,7 +14,7 @@ ON_WINDOWS = """
 import sys
 import pytest
 sys.modules.update(fcntl=None, termios=None, resource=None)
-import kvctl.extensions.pytest_plugin  # pytest loads it in every project.
+import kvctl.extensions.pytest_plugin.plugin  # pytest loads it in every project.
 from kvctl.__main__ import main
 sys.platform = "win32"
 main()

@@ -38,6 +38,7 @@ def test_only_the_plugin_itself_is_loaded():
     loaded = {{name for name in sys.modules if name.partition(".")[0] in {names!r}}}
     modules = ("", ".factories", ".fixture_uses", ".options", ".shared_clusters")
     modules += (".assert_rewriting", ".selection", ".simulation_report", ".simulation_setup")
+    modules += (".old_pytest", ".plugin")
     plugin = {{"kvctl.extensions.pytest_plugin" + name for name in modules}}
     plugin |= {{"kvctl.extensions" + name for name in ("", ".simulate", ".simulate.notes")}}
     assert loaded == {{"kvctl", *plugin}}

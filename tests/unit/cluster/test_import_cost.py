@@ -29,7 +29,7 @@ def modules_after(statement: str) -> set[str]:
         ("kvctl", NODE),
         ("kvctl.paths", ("zmq", "sqlite3", "platformdirs")),
         ("kvctl.client", ("multiprocessing", "rich", "secrets", "sqlite3", "subprocess")),
-        ("kvctl.extensions.pytest_plugin", (*NODE, "kvctl.errors")),
+        ("kvctl.extensions.pytest_plugin.plugin", (*NODE, "kvctl.errors")),
         ("kvctl.analysis.cluster_view.reducer", ("rich", "zmq")),
         ("kvctl.health.availability", ("rich", "zmq")),
         ("kvctl_node.server", ("kvctl",)),

@@ -12,8 +12,7 @@ from dataclasses import is_dataclass
 from importlib import import_module
 
 import kvctl
-from kvctl.extensions import pytest_plugin
-from kvctl.extensions.pytest_plugin import factories
+from kvctl.extensions.pytest_plugin import factories, plugin
 from tests.unit.manual.docstrings import (
     Member,
     code_list,
@@ -288,7 +287,7 @@ def _exception(path: str, error: type) -> str:
 
 def _fixtures() -> Iterator[str]:
     yield "## pytest fixtures"
-    for name, fixture in vars(pytest_plugin).items():
+    for name, fixture in vars(plugin).items():
         if name.startswith("kvctl_") and name not in ("kvctl_proc", "kvctl_client"):
             yield f"### {name}"
             docstring = parse(fixture.__doc__)
