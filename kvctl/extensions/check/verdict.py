@@ -167,7 +167,7 @@ def summary_lines(verdict: Verdict) -> Iterator[str]:
     counts = ", ".join(f"{number:,} {name}" for name, number in verdict.operations.items())
     hits = ", ".join(f"{kind} {number:,}" for kind, number in hits_by_kind(verdict.faults).items())
     yield f"operations: {counts}"
-    yield f"messages or processes affected by faults: {hits}" if hits else "faults: none"
+    yield f"messages or processes affected by faults: {hits}" if hits else "no injected faults"
     for violation in verdict.violations[1:SUMMARY_VIOLATIONS_MAX]:
         yield f"another {violation.guarantee} violation: {violation.what}"
     violated = sum(

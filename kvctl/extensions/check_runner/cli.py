@@ -263,7 +263,8 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
 
     with interrupt_on_termination(), GracefulInterrupt() as interrupt, ExitStack() as cleanup:
         with progress:
-            progress.show("starting a cluster", 0)
+            is_temporary = run.options.cluster is None and not plan.target
+            progress.show("starting a cluster" if is_temporary else "connecting", 0)
             running = checked_run(
                 plan,
                 cluster=run.options.cluster,

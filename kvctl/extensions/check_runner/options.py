@@ -58,10 +58,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     def __str__(self) -> str:
         """Return a summary of the workload, the seed and the faults."""
-        return (
-            f"{self.workload} workload, seed {self.seed}, "
-            f"faults: {', '.join(self.faults) or 'none'}"
-        )
+        faults = f"faults: {', '.join(self.faults)}" if self.faults else "no injected faults"
+        return f"{self.workload} workload, seed {self.seed}, {faults}"
 
     @property
     def command(self) -> str:

@@ -61,12 +61,12 @@ class TrialProgress(NamedTuple):
     remaining_s: float
     operations: int
     faults: Sequence[str]
-    """A description of each active fault."""
+    """A description of each active fault of this run. The target can have others."""
     hits: int
     """The hits of the faults that have ended. A fault reports its own only when it is healed."""
 
     def describe_faults(self) -> str:
-        active = f"active faults: {', '.join(self.faults) or 'none'}"
+        active = f"injecting: {', '.join(self.faults) or 'nothing'}"
         return f"{active}; hits of ended faults: {self.hits:,}" if self.hits else active
 
 

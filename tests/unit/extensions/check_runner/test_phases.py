@@ -293,5 +293,5 @@ def test_a_fault_that_cannot_be_injected_is_recorded_and_the_schedule_continues(
 
 def test_the_progress_gives_no_hits_for_a_fault_that_is_still_active() -> None:
     progress = TrialProgress("running", 5, 100, ["partition n1|n2"], hits=0)
-    assert progress.describe_faults() == "active faults: partition n1|n2"
+    assert progress.describe_faults() == "injecting: partition n1|n2"
     assert progress._replace(hits=7).describe_faults().endswith("; hits of ended faults: 7")
