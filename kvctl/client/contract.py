@@ -97,7 +97,8 @@ class KeyValueClient(GuardedClient, ABC):
         """Delete a key by writing a tombstone, and wait for a write quorum.
 
         The tombstone replaces the same versions as a `put` would. Deleting a key that does not
-        exist is not an error.
+        exist succeeds if R of its primary replicas are reachable, and otherwise raises
+        `UnavailableError`.
 
         Args:
             key: The key, as text or UTF-8 bytes.

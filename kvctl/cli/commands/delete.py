@@ -57,8 +57,8 @@ def delete(
     """Delete keys by name or by prefix.
 
     A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
-    creates a conflict. Deleting a key that does not exist is not an error. To remove a node from
-    the cluster, use `kvctl node rm NODE`.
+    creates a conflict. Deleting a key that does not exist succeeds if R of its primary replicas are
+    reachable, and otherwise exits with code 3. To remove a node, use `kvctl node rm NODE`.
 
     A delete removes only the versions that it reads (see `kvctl put --help`). A delete can miss a
     write when R+W <= N, and the key then keeps that value.
