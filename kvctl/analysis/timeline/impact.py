@@ -1,8 +1,8 @@
 """The impact of an incident and of each of its phases, on the clients and on the nodes."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import pairwise, product
 from typing import NamedTuple
 
 from kvctl.analysis.timeline.failure_periods import ONGOING, Span, covered_ms
@@ -15,6 +15,7 @@ from kvctl.analysis.timeline.incident_cost import (
 )
 from kvctl.analysis.timeline.incidents import Incident
 from kvctl.analysis.timeline.phases import Phase, find_phases
+from kvctl.analysis.timeline.suspicions import describe_opinions
 from kvctl.text.node_names import format_names, sort_names
 from kvctl.text.plural import pluralize
 
@@ -34,6 +35,8 @@ class Impact(NamedTuple):
     """For how long any running peer had each node marked down."""
     blackout_ms: int
     """For how long every node was stopped, dead or paused."""
+    split: Collection[tuple[str, str]] = ()
+    """The (observer, subject) pairs that had each other marked down at the same time."""
 
     @property
     def lost_ms(self) -> float:
@@ -89,15 +92,19 @@ class Impact(NamedTuple):
             yield pluralize(self.cost.stale, "stale read")
 
     def describe_marked_down(self) -> Iterator[str]:
-        """Yield clauses such as `n2,n3 were marked down for 9s`, which the caller must escape."""
+        """Yield clauses such as `n2,n3 were marked down for 9s`, which the caller must escape.
+
+        Nodes that marked each other down were running, so that clause names both sides.
+        """
         remaining = dict(self.marked_down_ms)
+        split_ms = {name: remaining.pop(name) for name in {subject for _, subject in self.split}}
+        if max(split_ms.values(), default=0) >= NOTABLE_MS:
+            yield f"{describe_opinions(self.split, is_down=True)} for {_longest(split_ms)}"
         while (longest_ms := max(remaining.values(), default=0)) >= NOTABLE_MS:
             group = {name: ms for name, ms in remaining.items() if longest_ms - ms < SAME_OUTAGE_MS}
             remaining = {name: ms for name, ms in remaining.items() if name not in group}
-            is_same = len(set(map(_length, group.values()))) == 1
-            length = ("" if is_same else "up to ") + _length(longest_ms)
             verb = "was" if len(group) == 1 else "were"
-            yield f"{format_names(group)} {verb} marked down for {length}"
+            yield f"{format_names(group)} {verb} marked down for {_longest(group)}"
 
 
 class Impacts(NamedTuple):
@@ -110,10 +117,7 @@ class Impacts(NamedTuple):
 def measure_impacts(incident: Incident) -> Impacts:
     meter, phases = CostMeter(incident), find_phases(incident)
     blackouts = list(_find_blackouts(incident))
-    verdicts: defaultdict[str, list[Span]] = defaultdict(list)
-    for suspicion in incident.suspicions:
-        if suspicion.is_down:
-            verdicts[suspicion.subject].append(suspicion.span)
+    verdicts, mutual = _verdicts_by_subject(incident), list(_find_mutual_verdicts(incident))
 
     def measure(span: Span, samples: Samples) -> Impact:
         marked_down_ms = {
@@ -122,12 +126,52 @@ def measure_impacts(incident: Incident) -> Impacts:
             if (duration_ms := covered_ms(verdict.within(span) for verdict in verdicts[name]))
         }
         blackout_ms = covered_ms(blackout.within(span) for blackout in blackouts)
-        return Impact(span, meter.cost(span, samples), marked_down_ms, blackout_ms)
+        split = {pair for pair, overlap in mutual if overlap.gap_ms(span) < 0 < span.duration_ms}
+        return Impact(span, meter.cost(span, samples), marked_down_ms, blackout_ms, split)
 
     return Impacts(
         measure(incident.span, incident.samples),
         [(phase, measure(phase.span, phase.samples)) for phase in phases],
     )
+
+
+def _verdicts_by_subject(incident: Incident) -> dict[str, list[Span]]:
+    """Return the times at which any peer had each node marked down."""
+    verdicts: dict[str, list[Span]] = {}
+    for suspicion in incident.suspicions:
+        if suspicion.is_down:
+            verdicts.setdefault(suspicion.subject, []).append(suspicion.span)
+    return verdicts
+
+
+def _find_mutual_verdicts(incident: Incident) -> Iterator[tuple[tuple[str, str], Span]]:
+    """Yield each (observer, subject) pair with the times at which each had the other down."""
+    spans: defaultdict[tuple[str, str], list[Span]] = defaultdict(list)
+    for suspicion in incident.suspicions:
+        if suspicion.is_down:
+            spans[suspicion.observer, suspicion.subject].append(suspicion.span)
+    for (observer, subject), own in spans.items():
+        for one, other in product(own, spans.get((subject, observer), ())):
+            if (overlap := one.within(other)).duration_ms > 0:
+                yield (observer, subject), overlap
+
+
+def describe_unconfirmed(incident: Incident) -> Iterator[str]:
+    """Yield a clause for the nodes that were suspected, but never marked down. Escape the result.
+
+    A node that is cut off suspects everyone, so its opinion does not count while it is marked down.
+    """
+    verdicts = _verdicts_by_subject(incident)
+    suspects = {
+        item.subject
+        for item in incident.suspicions
+        if item.subject not in verdicts
+        and not any(item.span.gap_ms(span) < 0 for span in verdicts.get(item.observer, ()))
+    }
+    if suspects:
+        verb = "was" if len(suspects) == 1 else "were"
+        when = "never" if incident.is_over else "so far not"
+        yield f"{format_names(suspects)} {verb} suspected but {when} marked down"
 
 
 def _find_blackouts(incident: Incident) -> Iterator[Span]:
@@ -140,6 +184,11 @@ def _find_blackouts(incident: Incident) -> Iterator[Span]:
         halted = {name for cause in in_force for name in cause.remaining_nodes(at_ms)}
         if halted and halted >= incident.roster.at(at_ms):
             yield Span(at_ms, until_ms)
+
+
+def _longest(durations_ms: Mapping[str, int]) -> str:
+    is_same = len(set(map(_length, durations_ms.values()))) == 1
+    return ("" if is_same else "up to ") + _length(max(durations_ms.values()))
 
 
 def _length(duration_ms: int) -> str:

@@ -14,8 +14,9 @@ from kvctl.analysis.diagrams.space_time import TimelineEntry, TimelineRow
 from kvctl.analysis.event_format import describe_events, of_type
 from kvctl.analysis.timeline.failure_periods import Span
 from kvctl.analysis.timeline.incidents import Incident
+from kvctl.analysis.timeline.suspicions import describe_opinions
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.node_names import format_names, sort_names
+from kvctl.text.node_names import format_names
 from kvctl_node.protocol.events import (
     ClockCorrected,
     MemberAlive,
@@ -30,7 +31,6 @@ from kvctl_node.protocol.events import (
 
 WAVE_MS = 3000
 """How long after the first report of a symptom others still count as part of that finding."""
-CLAUSES_MAX = 2
 
 
 class Finding(NamedTuple):
@@ -87,28 +87,7 @@ def _suspicions(events: Sequence[NodeEvent], held: set[tuple[str, str]]) -> Iter
     if new:
         first_ms = min(event.at_ms for event in new)
         pairs = {(event.node, event.subject) for event in new if event.at_ms - first_ms <= WAVE_MS}
-        yield Finding(first_ms, escape_unprintable(_describe_suspicions(pairs)))
-
-
-def _describe_suspicions(pairs: set[tuple[str, str]]) -> str:
-    """Describe (observer, subject) pairs, joining the subjects that have the same observers."""
-    groups: dict[str, list[str]] = {}
-    for subject in sort_names({subject for _, subject in pairs}):
-        reporters = [observer for observer, other in pairs if other == subject]
-        groups.setdefault(format_names(reporters), []).append(subject)
-    claims = {format_names(subjects): observers for observers, subjects in groups.items()}
-    clauses = []
-    for subjects, observers in list(claims.items()):
-        if subjects not in claims:
-            continue
-        if claims.get(observers) == subjects:
-            del claims[observers]
-            clauses.append(f"{subjects} and {observers} suspect each other")
-        else:
-            is_one = any(observer == observers for observer, _ in pairs)
-            clauses.append(f"{observers} suspect{'s' * is_one} {subjects}")
-    rest = ["other nodes are suspected too"] if len(clauses) > CLAUSES_MAX else []
-    return "; ".join([*clauses[:CLAUSES_MAX], *rest])
+        yield Finding(first_ms, escape_unprintable(describe_opinions(pairs, is_down=False)))
 
 
 def _host_symptoms(events: Sequence[NodeEvent]) -> Iterator[Finding]:

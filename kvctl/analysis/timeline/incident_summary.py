@@ -3,13 +3,13 @@
     2027-01-04 22:08:56  14s  partition n1,n2 | n3,n4,n5 (f1), healed after 9s
       detected   after 3.3s: n1,n2 and n3,n4,n5 suspect each other
       cost       20 of 700 requests from bench failed; p99 rose from 2ms to 2.0s (high for 3s)
-      outage     n1,n2,n3,n4,n5 were marked down for 6s
+      liveness   n1,n2 and n3,n4,n5 marked each other down for 6s
       recovery   227 hints delivered
       in force   36 keys have siblings
 
 Each `after` counts from the start of the incident, except that a cause's end counts from the cause.
 If there are several causes, they are listed in time order with the detections and with the phases
-that had a cost. The totals follow.
+that had a cost. The totals follow, except that lost writes come before everything else.
 """
 
 import math
@@ -26,7 +26,7 @@ from kvctl.analysis.timeline.cause_text import (
     name_symptom,
 )
 from kvctl.analysis.timeline.failure_periods import ONGOING
-from kvctl.analysis.timeline.impact import Impacts, measure_impacts
+from kvctl.analysis.timeline.impact import Impacts, describe_unconfirmed, measure_impacts
 from kvctl.analysis.timeline.incident_cost import (
     UNMEASURED_MS_MIN,
     describe_attempts,
@@ -90,19 +90,25 @@ class Summary(NamedTuple):
         """Return the lines below the heading, each as a label and a text that is safe to print."""
         steps = [*self._later_causes(), *self._detections(), *self._phases()]
         steps.sort(key=lambda step: step.at_ms)  # A phase still follows the causes that began it.
-        return _printable([*((label, text) for _, label, text in steps), *self._totals()])
+        return self._with_totals((label, text) for _, label, text in steps)
 
-    def _totals(self) -> list[tuple[str, str]]:
+    def _with_totals(self, steps: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
         incident, total = self.incident, self.impacts.total
-        return [
+        facts = [
+            ("lost", _describe_lost(self.lost)),
+            *steps,
             ("already", "the cluster is down" * incident.began_while_down),
             ("cost", "; ".join((describe_cost(total.cost), *total.describe_stale_reads()))),
-            ("lost", _describe_lost(self.lost)),
-            ("outage", "; ".join((*total.describe_outage(), *total.describe_marked_down()))),
+            ("outage", "; ".join(total.describe_outage())),
+            (
+                "liveness",
+                "; ".join((*total.describe_marked_down(), *describe_unconfirmed(incident))),
+            ),
             ("attempts", describe_attempts(incident)),
             ("recovery", self._recovery()),
             ("in force", "; ".join(self.in_force())),
         ]
+        return [(label, escape_unprintable(text)) for label, text in facts if text]
 
     def _later_causes(self) -> Iterator[_Step]:
         for at_ms, text in self._story()[1:]:
@@ -125,14 +131,14 @@ class Summary(NamedTuple):
         return steps
 
     def _phases(self, *, worst_first: bool = False) -> Iterator[_Step]:
-        """Yield the phases that had a cost, and the gaps in an otherwise known cost."""
-        phases = self.impacts.phases if self.incident.is_divided else ()
+        """Yield the phases that had a cost, and the gaps in the cost, if any of it is known."""
+        is_measured = self.impacts.total.cost is not None
+        phases = self.impacts.phases if self.incident.is_divided and is_measured else ()
         if worst_first:
             phases = sorted(phases, key=lambda pair: pair[1].severity, reverse=True)
         for phase, impact in phases:
             is_long = phase.span.duration_ms >= UNMEASURED_MS_MIN
-            is_unknown = is_long and impact.cost is None and self.impacts.total.cost is not None
-            if is_unknown or not impact.is_harmless:
+            if (is_long and impact.cost is None) or not impact.is_harmless:
                 began = format_local_time(phase.span.began_ms).partition(".")[0]
                 period = f"{began} for {phase.span.length} ({name_phase(self.incident, phase)})"
                 yield _Step(phase.span.began_ms, "phase", f"{period}: {impact.describe()}")
@@ -181,7 +187,7 @@ class Summary(NamedTuple):
             "phase": [step.text for step in self._phases(worst_first=True)],
         }
         rows = [(label, _fill_row(texts, width)) for label, texts in groups.items() if texts]
-        return _printable([*rows, *self._totals()])
+        return self._with_totals(rows)
 
 
 def _describe_lost(lost: LostWrites) -> str:
@@ -193,10 +199,6 @@ def _describe_lost(lost: LostWrites) -> str:
     others = len(keys) - KEYS_NAMED_MAX
     more = f" and {pluralize(others, 'more key')}" if others > 0 else ""
     return f"{'' if lost.is_complete else 'at least '}{writes}, to {named}{more}"
-
-
-def _printable(facts: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
-    return [(label, escape_unprintable(text)) for label, text in facts if text]
 
 
 def _fill_row(texts: Sequence[str], width: float) -> str:

@@ -4,7 +4,7 @@ A node's opinions end with its process, and do not count while it is paused.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from kvctl.analysis.timeline.failure_periods import ONGOING, Span
@@ -17,6 +17,7 @@ from kvctl.engine.operator_events import (
     OperatorStarted,
     OperatorStopped,
 )
+from kvctl.text.node_names import format_names, sort_names
 from kvctl_node.protocol.events import (
     MemberAlive,
     MemberDown,
@@ -28,10 +29,13 @@ from kvctl_node.protocol.events import (
     WasStalled,
 )
 
+CLAUSES_MAX = 2
+
 
 class Suspicion(NamedTuple):
     """One observer's opinion that `subject` is not up."""
 
+    observer: str
     subject: str
     is_down: bool
     span: Span
@@ -43,6 +47,31 @@ def find_suspicions(events: Iterable[NodeEvent]) -> list[Suspicion]:
     for event in events:
         views.apply(event)
     return [*views.ended, *(item for view in views.held.values() for item in view.values())]
+
+
+def describe_opinions(pairs: Collection[tuple[str, str]], *, is_down: bool) -> str:
+    """Describe (observer, subject) pairs, joining the subjects that have the same observers."""
+    groups: dict[str, list[str]] = {}
+    for subject in sort_names({subject for _, subject in pairs}):
+        reporters = [observer for observer, other in pairs if other == subject]
+        groups.setdefault(format_names(reporters), []).append(subject)
+    claims = {format_names(subjects): observers for observers, subjects in groups.items()}
+    clauses = []
+    for subjects, observers in list(claims.items()):
+        if subjects not in claims:
+            continue
+        who, whom = observers, subjects
+        if claims.get(observers) == subjects:
+            del claims[observers]
+            who, whom = f"{subjects} and {observers}", "each other"
+        is_one = any(observer == who for observer, _ in pairs)
+        clauses.append(
+            f"{who} marked {whom} down" if is_down else f"{who} suspect{'s' * is_one} {whom}"
+        )
+    if len(clauses) > CLAUSES_MAX:
+        rest = "other nodes were marked down" if is_down else "other nodes are suspected too"
+        clauses[CLAUSES_MAX:] = [rest]
+    return "; ".join(clauses)
 
 
 class _LivenessViews:
@@ -89,7 +118,7 @@ class _LivenessViews:
         node, subject, at_ms = event.node, event.subject, event.at_ms
         self._end(node, [subject], at_ms)
         if node not in self._halted and subject not in self._removed:
-            self._view(node)[subject] = Suspicion(subject, is_down, Span(at_ms, ONGOING))
+            self._view(node)[subject] = Suspicion(node, subject, is_down, Span(at_ms, ONGOING))
 
     def _view(self, observer: str) -> dict[str, Suspicion]:
         """Return a node's opinions. Its last events can be sorted after the record of a pause."""

@@ -47,8 +47,9 @@ from kvctl.schemas.timeline import (
     TimelineRowDocument,
 )
 from kvctl.terminal.display import terminal_width
-from kvctl.terminal.output import Table
+from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.node_names import natural_order, summarize_list
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 
@@ -156,13 +157,30 @@ def _print_rows(
 
 
 def _print_summaries(run: Invocation, summaries: Sequence[Summary]) -> None:
+    has_total = len(summaries) > 1 and run.out.format is OutputFormat.TABLE
+    if has_total:
+        run.out.wrapped_line(_describe_total(summaries))
     for index, summary in enumerate(summaries):
-        if index:
+        if index or has_total:
             run.out.line("")
         for line in summary.lines(terminal_width(sys.stdout)):
             run.out.line(line)
     if not summaries:
         run.out.note_if_table("no incidents in this period; pass --rows to list its events")
+
+
+def _describe_total(summaries: Sequence[Summary]) -> str:
+    """Return a sentence such as `3 incidents, all over: 20 of 700 measured requests failed.`"""
+    state = "all over" if summaries[-1].incident.is_over else "the last one not over"
+    harm = []
+    if lost := sum(len(summary.lost.writes) for summary in summaries):
+        bound = "" if all(summary.lost.is_complete for summary in summaries) else "at least "
+        harm.append(f"{bound}{pluralize(lost, 'acknowledged write')} lost")
+    costs = [cost for summary in summaries if (cost := summary.impacts.total.cost)]
+    if requests := sum(cost.requests for cost in costs):
+        failed = sum(cost.failed for cost in costs)
+        harm.append(f"{failed:,} of {pluralize(requests, 'measured request')} failed")
+    return f"{len(summaries)} incidents, {state}{': ' if harm else ''}{'; '.join(harm)}."
 
 
 def _read_events(run: Invocation, retained_ms: dict[str, int]) -> Iterator[NodeEvent]:

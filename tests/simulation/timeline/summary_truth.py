@@ -46,6 +46,7 @@ def check_summaries(day: GameDay, rows: Sequence[TimelineEntry]) -> None:
             check_figures(day, summary, summaries)
             check_phases(day, summary, summaries)
             check_detection(day, summary, summaries)
+            check_liveness(day, summary)
     except AssertionError as error:
         error.add_note("\n".join(line for summary in summaries for line in summary.lines()))
         raise
@@ -186,3 +187,19 @@ def check_detection(day: GameDay, summary: Summary, summaries: Sequence[Summary]
         for observers, subjects in (*one_way, *mutual, *(pair[::-1] for pair in mutual)):
             assert set(product(observers.split(","), subjects.split(","))) <= held, text
             assert min(event.at_ms for event in wave) - at_ms <= rounding_ms, f"misdated: {text}"
+
+
+def check_liveness(day: GameDay, summary: Summary) -> None:
+    """Each verdict that is stated was reached, and a false alarm is one that no node confirmed."""
+    text = "; ".join(texts(summary, "liveness"))
+    own = [event for event in day.logged if is_within(summary, event.at_ms)]
+    verdicts = {(event.node, event.member) for event in of_type(MemberDown, own)}
+    mutual = re.findall(rf"{NAMES} and {NAMES} marked each other down", text)
+    one_way = re.findall(rf"{NAMES} marked {NAMES} down", text)
+    for observers, subjects in (*one_way, *mutual, *(pair[::-1] for pair in mutual)):
+        assert set(product(observers.split(","), subjects.split(","))) <= verdicts, text
+    for names in re.findall(rf"{NAMES} (?:was|were) suspected but", text):
+        suspects = set(names.split(","))
+        assert suspects <= {event.member for event in of_type(MemberSuspected, own)}, text
+        assert suspects.isdisjoint(summary.impacts.total.marked_down_ms), text
+    assert "marked" not in "".join(texts(summary, "outage"))

@@ -337,3 +337,31 @@ def test_a_single_fault_takes_at_most_eight_lines() -> None:
     [summary] = summaries(history, bench(range(20), {5: served(writes=0, stale=1)}), 19)
     assert len(summary.findings) == 4 and len(summary.lines()) == 8
     assert all(finding.text in " ".join(summary.lines()) for finding in summary.findings)
+
+
+def test_the_sides_of_a_partition_are_not_called_an_outage() -> None:
+    history = History()
+    history.inject(OPERATOR, 1, "f1", "partition", "n1>n2", "n2>n1", "n1>n3", "n3>n1", drop=True)
+    for observer, member in ("12", "13", "21", "31"):
+        history.add(f"n{observer}", 4, "member_down", member=f"n{member}")
+        history.add(f"n{observer}", 9, "member_alive", member=f"n{member}")
+    heal(history, 9)
+    [lines] = blocks(history)
+    assert "liveness n1 and n2,n3 marked each other down for 5s" in lines
+    assert not any("outage" in line or "were marked" in line for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("suspected_s", "rest"), [(2, "; n2 was suspected but never marked down"), (5, "")]
+)
+def test_a_false_alarm_is_reported_unless_its_observer_was_marked_down(
+    suspected_s: int, rest: str
+) -> None:
+    history = History()
+    delay(history, 1)
+    history.add("n1", suspected_s, "member_suspected", member="n2")
+    history.add("n1", suspected_s + 1, "member_alive", member="n2")
+    history.add("n3", 4, "member_down", member="n1")
+    history.add("n3", 8, "member_alive", member="n1")
+    heal(history, 9)
+    assert f"liveness n1 was marked down for 4s{rest}" in blocks(history)[0]

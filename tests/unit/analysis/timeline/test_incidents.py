@@ -111,7 +111,7 @@ def test_a_hang_is_an_incident_without_any_command_or_client() -> None:
             "detected after 1ms: n1,n3 suspect n2",
             "detected after 13.0s: n2 reports that it was stalled for 16s",
             UNMEASURED,
-            "outage n2 was marked down for 11s",
+            "liveness n2 was marked down for 11s",
             NO_REPAIRS,
         ]
     ]

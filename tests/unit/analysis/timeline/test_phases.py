@@ -44,7 +44,8 @@ def test_overlapping_causes_have_a_cost_for_each_phase() -> None:
         "900 of 900 requests failed; n2 was marked down for 9s",
         "phase TIME for 4s (recovery): none of 400 requests failed; n2 was marked down for 1s",
         "cost 900 of 2,200 requests from bench failed; p99 was at most 2ms",
-        "outage no request succeeded for 9s; n2 was marked down for 15s",
+        "outage no request succeeded for 9s",
+        "liveness n2 was marked down for 15s",
         "attempts 3,000 attempts got an error from n1 (no quorum); clients can retry",
         "recovery 20 hints delivered",
     ]
