@@ -1,23 +1,13 @@
 """What the key page learns from a lookup: each node's copy of a key, and the key's history."""
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.keys.key_log import KeyLog
+from kvctl.analysis.keys.key_log import KeyHistory, KeyLog
 from kvctl.engine.event_parsing import read_event
 
 if TYPE_CHECKING:
     from kvctl.engine.key_copies import KeyCopies
     from kvctl.engine.protocols import NodeLogs
-
-
-class KeyHistory(NamedTuple):
-    """The history that `kvctl why` prints."""
-
-    entries: Sequence[tuple[int, str]] = ()
-    """The time and the description of each write and each replication event."""
-    notes: Sequence[str] = ()
-    """The reasons why entries can be missing."""
 
 
 class KeyReport(NamedTuple):
@@ -39,17 +29,19 @@ class HistoryFollower:
         self._logs = logs
         self._log = KeyLog(key)
         self._history = KeyHistory()
+        self._inputs: object = None
 
-    def read(self) -> KeyHistory:
-        """Return the history, after reading the events that are new since the last call."""
+    def read(self, copies: "KeyCopies | None") -> KeyHistory:
+        """Return the history of `copies`, after reading the events since the last call."""
         self._logs.refresh_nodes()
         has_changed = False
         for source in self._logs.by_name.values():
             for line in source.new_lines():
                 if (event := read_event(line)) is not None:
                     has_changed |= self._log.add(event)
-        entries = self._log.entries() if has_changed else self._history.entries
-        self._history = KeyHistory(entries, self._log.notes())
+        inputs = self._log.notes(), copies and (copies.merged, copies.versions, not copies.unread)
+        if has_changed or inputs != self._inputs:
+            self._history, self._inputs = self._log.history(copies), inputs
         return self._history
 
     def close(self) -> None:

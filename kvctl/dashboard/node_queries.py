@@ -108,19 +108,19 @@ class Lookups:
 
     def key_report(self, key: str, *, with_history: bool) -> KeyReport:
         """Read each node's copy of a key, and the events that the nodes have logged for it."""
-        history = None
-        if with_history:
-            if self._follower is not None and self._follower.key != key:
-                self._follower.close()
-                self._follower = None
-            if self._follower is None:
-                self._follower = HistoryFollower(key, Events.of(self._engine).events())
-            history = self._follower.read()
         try:
             copies = Copies.of(self._engine).inspect(key.encode(), timeout_s=REQUEST_TIMEOUT_S)
+            report = KeyReport(key, copies)
         except StoreError as error:
-            return KeyReport(key, problem=error.message, history=history)
-        return KeyReport(key, copies, history=history)
+            report = KeyReport(key, problem=error.message)
+        if not with_history:
+            return report
+        if self._follower is not None and self._follower.key != key:
+            self._follower.close()
+            self._follower = None
+        if self._follower is None:
+            self._follower = HistoryFollower(key, Events.of(self._engine).events())
+        return report._replace(history=self._follower.read(report.copies))
 
     def hinted_keys(self, holder: str, target: str) -> HintedKeys:
         """Fetch the first keys in the queue that `holder` has for `target`."""

@@ -27,6 +27,7 @@ from kvctl.analysis.cluster_view.observation import (
     Observation,
 )
 from kvctl.analysis.keys.hinted_keys import HintedKeys
+from kvctl.analysis.keys.key_log import KeyHistory
 from kvctl.analysis.merkle.merkle_diff import LevelDiff, TreeComparison, TreePosition, trace_path
 from kvctl.client.results import make_version
 from kvctl.cluster.engine import BuiltinEngine
@@ -35,7 +36,7 @@ from kvctl.dashboard.actions.key_requests import Dot
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.feeds.base import Feed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
-from kvctl.dashboard.key_reports import KeyHistory, KeyReport
+from kvctl.dashboard.key_reports import KeyReport
 from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.narration_pane import Narration

@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import Observation, ProcessStatus
+from kvctl.analysis.keys.key_log import KeyHistory
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.feeds.base import FeedKind
-from kvctl.dashboard.key_reports import KeyHistory
 from kvctl.dashboard.model.short_keys import new_traffic_prefix, shorten_key
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.header import header_text
@@ -90,7 +90,10 @@ def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.M
         next_step="add a node, but not while n2 is dead",
     )
     reader.copies = compare(holds(write("n1", b"bread")), holds(write("n2", b"milk")))
-    reader.history = KeyHistory([(BEGAN_MS, "n1 coordinated write n1:1.")])
+    reader.history = KeyHistory(
+        [(BEGAN_MS, "n1 wrote n1:1 {n1:1}, acked by n1.")],
+        cause="n2:1 had not seen n1:1, because n2 could not reach n1",
+    )
 
     async def scenario(dashboard: Dashboard) -> None:
         for name in dashboard.app.navigator.names:

@@ -109,9 +109,13 @@ def _renamings(copies: KeyCopies) -> Iterator[str]:
             if dots[0] != dots[1]:
                 holders.setdefault(dots, []).append(node)
     for (shown, own), nodes in list(holders.items())[:DOTS_SHOWN_MAX]:
+        coordinator = copies.document.nodes.get(own[0])
+        reason = "had no record of its earlier writes"
+        if coordinator is None or coordinator.role == "fallback":
+            reason = "is not a replica, and keeps no record after a handoff"
         yield (
             f"{format_dots([shown])} is called {format_dots([own])} on {join_with_and(nodes)}, "
-            f"because {own[0]} had lost its record of its earlier writes and counted from 1 again"
+            f"because {own[0]} {reason}"
         )
 
 

@@ -8,10 +8,9 @@ client had seen. These establish causal order even if the hosts' clocks are wron
     n3:1 ───┘                n3:1 had not seen n1:1, so the two were siblings
 
 Some writes may be missing, because nodes log only a few events per second under load and delete old
-event files. The history points out such gaps.
+event files. `history_text` puts the history into words.
 """
 
-import heapq
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
@@ -19,28 +18,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.analysis.event_format import describe_events
-from kvctl.analysis.keys.version_clocks import COMPARED_MAX, compare_clocks
-from kvctl.analysis.keys.write_clock import (
-    Dot,
-    Numbering,
-    WriteClock,
-    clock_of_spans,
-    format_clock,
-    subtract,
-)
-from kvctl.text.dots import format_dot
-from kvctl.text.node_names import join_with_and, sort_names, sorted_by_name
+from kvctl.analysis.keys.write_clock import Dot, Numbering, WriteClock, clock_of_spans
 from kvctl_node.causality.causal_context import split_actor
-from kvctl_node.protocol.events import (
-    ClockTruncated,
-    CopyLost,
-    KeyBatch,
-    KeyWritten,
-    NodeEvent,
-    ReadRepaired,
-    TombstoneReaped,
-)
+from kvctl_node.protocol.events import KeyWritten, NodeEvent, TombstoneReaped
 
 
 class Write(WriteClock, frozen=True, kw_only=True):
@@ -114,11 +94,6 @@ class WriteEffect(NamedTuple):
 
 
 _PLAIN_MODES = ("overwrite", "blind", "context")
-_UPDATE_EFFECTS = {
-    "increment": ", which added to its subtotal",
-    "add": ", which added elements to the set",
-    "remove": ", which removed elements from the set",
-}
 
 
 def extract_writes(events: Iterable[NodeEvent]) -> list[Write]:
@@ -275,6 +250,15 @@ def match_dots(writes: Iterable[Write], actors: Mapping[str, int]) -> dict[Dot, 
     return dots
 
 
+def has_every_write(writes: Iterable[Write], actors: Mapping[str, int]) -> bool:
+    """Return whether `writes` include each write in a key's clock, which must have some.
+
+    `actors` has the highest counter of each actor in that clock.
+    """
+    known = match_dots((write for write in writes if not write.is_retry), actors)
+    return 0 < len(known) == sum(actors.values())
+
+
 def _latest_ancestors(write: Write, earlier: Sequence[Write]) -> list[Write]:
     """Return the direct ancestors of `write` among the `earlier` writes.
 
@@ -287,168 +271,3 @@ def _latest_ancestors(write: Write, earlier: Sequence[Write]) -> list[Write]:
         ):
             latest.append(candidate)
     return latest
-
-
-def describe_write(effect: WriteEffect) -> str:
-    """Describe a write, with one fact per line."""
-    facts = {"paxos": _paxos_facts, "update": _update_facts}.get(effect.write.how, _write_facts)
-    return "\n".join(facts(effect))
-
-
-def _paxos_facts(effect: WriteEffect) -> Iterator[str]:
-    write, revision = effect.write, effect.write.dot[1]
-    noun = "delete" if write.op == "del" else write.update or "write"
-    yield f"{write.node} coordinated the {noun} at revision {revision} with Paxos."
-    for _, earlier in (other.dot for other in effect.replaced):
-        if earlier != revision:  # A retry can report the same write again.
-            yield f"Revision {revision} supersedes revision {earlier}."
-    yield f"{join_with_and(write.acked)} accepted the {noun}, which made a majority."
-
-
-def _update_facts(effect: WriteEffect) -> Iterator[str]:
-    write = effect.write
-    dot = format_dot(write.dot)
-    yield f"{write.node} coordinated update {dot}{_UPDATE_EFFECTS.get(write.update, '')}."
-    yield from _renumbering_facts(write)
-    for other in effect.siblings:
-        outcome = _concurrent_outcome(write, other)
-        yield f"Update {dot} had not seen {format_dot(other.dot)}; {outcome}."
-    yield from _acknowledgment_facts(write, "update")
-
-
-def _concurrent_outcome(write: Write, other: Write) -> str:
-    """Say what becomes of two concurrent writes, of which at least one is an update."""
-    if "del" in (write.op, other.op):
-        return "the update survives the delete"
-    if "restore" in (write.how, other.how):
-        return "reads combine the two if they have the same type"
-    if write.how == other.how and (write.update == "increment") == (other.update == "increment"):
-        return "reads combine the two without a conflict"
-    return "the two have different types, so both are kept as siblings"
-
-
-def _write_facts(effect: WriteEffect) -> Iterator[str]:
-    write = effect.write
-    noun = "delete" if write.op == "del" else "write"
-    subject = f"{noun.capitalize()} {format_dot(write.dot)}"
-    retry = "a retry of " if write.is_retry else ""
-    yield f"{write.node} coordinated {retry}{noun} {format_dot(write.dot)}."
-    if effect.earlier_attempts:
-        first = _format_dots(effect.earlier_attempts)
-        yield f"It is the client's retry of {first}, so they count as one {noun}."
-    yield from _renumbering_facts(write)
-    if write.has_own_clock:
-        yield f"Its clock is {format_clock(write)}."
-    if write.is_retry:
-        yield "The first attempt and its causal context are not in the event log."
-    elif effect.replaced:
-        verb = "was" if len(effect.replaced) == 1 else "were"
-        replaced = _format_dots(effect.replaced)
-        yield f"{subject} replaced {replaced}, which {verb} in its causal context."
-    elif effect.seen:
-        yield f"{subject} had seen {_format_dots(effect.seen)}."
-    elif write.seen_count > 1:
-        yield f"{subject} had seen earlier writes that are not in the event log."
-    elif not effect.siblings:
-        yield f"{subject} had not seen any earlier version."
-    # A version is replaced by its dot, even if the writer's context lacked what it had seen.
-    yield from _comparisons(write, [other for other in effect.seen if not subtract(other, write)])
-    if siblings := [other for other in effect.siblings if other.how != "update"]:
-        kept = "both" if len(siblings) == 1 else f"all {len(siblings) + 1}"
-        unseen = " or ".join(format_dot(other.dot) for other in siblings)
-        condition = ""
-        if write.versions is not None and write.versions <= len(siblings):
-            # After the write, the coordinator did not hold all of these versions.
-            condition = " once they meet, unless a version has expired or is lost"
-        yield f"{subject} had not seen {unseen}, so {kept} are kept as siblings{condition}."
-        yield from _comparisons(write, siblings)
-        yield from _explain_concurrency(write, siblings)
-    for other in effect.siblings:
-        if other.how == "update":
-            outcome = _concurrent_outcome(write, other)
-            yield f"{subject} had not seen update {format_dot(other.dot)}; {outcome}."
-    yield from _acknowledgment_facts(write, noun)
-
-
-def _comparisons(write: Write, others: Sequence[Write]) -> Iterator[str]:
-    """Compare the clock of a write with those of the latest few of `others`."""
-    for other in others[-COMPARED_MAX:]:
-        if write.has_own_clock and other.has_own_clock:
-            yield compare_clocks(write, other)
-
-
-def _renumbering_facts(write: Write) -> Iterator[str]:
-    if write.logged_dot is not None:
-        yield (
-            f"{write.node} reported it as {format_dot(write.logged_dot)}, because it had no record "
-            "of its own earlier writes to the key."
-        )
-
-
-def _acknowledgment_facts(write: Write, noun: str) -> Iterator[str]:
-    yield f"{join_with_and(write.acked) or 'No replica'} acknowledged the {noun}."
-    for holder, primary in sorted_by_name(write.hinted):
-        yield f"{holder} acted as a fallback node for {primary} and stored a hint."
-    if not write.is_sure:
-        yield f"{write.node} could not confirm the {noun}, and replied that the outcome is unknown."
-
-
-def _explain_concurrency(write: Write, others: Sequence[Write]) -> list[str]:
-    """Explain why `write` had not seen `others`, as far as the events show."""
-    unseen = " or ".join(format_dot(other.dot) for other in others)
-    if write.how == "blind":
-        return ["The client used --blind, so the write did not replace any existing versions."]
-    if write.how == "context":
-        return [f"The causal context that the client sent did not cover {unseen}."]
-    if write.how != "overwrite":
-        return []
-    cuts = [_describe_cut(write, other) or _describe_cut(other, write) for other in others]
-    if any(cuts):
-        return list(dict.fromkeys(cut for cut in cuts if cut))
-    if not write.is_sure:
-        return []  # An unconfirmed write may simply have failed to replace the other versions.
-    return [
-        f"Either the writes overlapped in time, or the replicas that {write.node} read did not "
-        f"have {unseen}."
-    ]
-
-
-def _describe_cut(write: Write, other: Write) -> str:
-    """Describe the network cut that hid the write `other` from the coordinator of `write`.
-
-    The description names the nodes that stored `other` but were unreachable from that coordinator,
-    or that an old log lists as bypassed. Return "" if there were no such nodes.
-    """
-    holders = {other.node, *other.acked}
-    if unreachable := sort_names(holders.intersection(write.away)):
-        return f"{write.node} could not reach {' or '.join(unreachable)} at the time."
-    if bypassed := sort_names(holders.intersection(write.bypassed)):
-        return (
-            f"{write.node} bypassed {join_with_and(bypassed)}, which had been responding too late."
-        )
-    return ""
-
-
-_ReplicationEvent = KeyBatch | ReadRepaired | ClockTruncated | CopyLost
-"""The events that describe what happened to a key's records between writes."""
-
-
-def describe_replication_event(event: NodeEvent) -> str:
-    """Describe an event that affected the key's replicas, or return "" for any other event."""
-    return f"{describe_events([event])}." if isinstance(event, _ReplicationEvent) else ""
-
-
-def history_entries(events: Sequence[NodeEvent]) -> list[tuple[int, str]]:
-    """Return the time and description of each of one key's writes and replication events.
-
-    Entries are in time order, except that writes keep their causal order if clocks disagree.
-    """
-    writes = [(effect.write.at_ms, describe_write(effect)) for effect in trace_history(events)]
-    others = [
-        (event.at_ms, text) for event in events if (text := describe_replication_event(event))
-    ]
-    return list(heapq.merge(writes, others, key=lambda entry: entry[0]))
-
-
-def _format_dots(writes: Sequence[Write]) -> str:
-    return join_with_and([format_dot(write.dot) for write in writes])

@@ -4,17 +4,21 @@ Most events of a key name it. Two other kinds matter as well:
 
 * A rebuild names no keys, but it explains why a node no longer has a write that it acknowledged.
 * An event for a batch of hints, repairs or tombstones names only its first few keys. If a node was
-  waiting for the key when such a batch arrived, the history says that it is incomplete there.
+  waiting for the key when such a batch arrived, the history shows the batch as uncertain.
 """
 
 import heapq
 from bisect import insort
-from collections.abc import Iterator
+from collections.abc import Sequence
 from operator import attrgetter, itemgetter
+from typing import NamedTuple
 
 from kvctl.analysis.event_format import describe_events
-from kvctl.analysis.keys.key_history import history_entries, parse_write
+from kvctl.analysis.keys.history_text import describe_conflict, history_entries
+from kvctl.analysis.keys.key_history import has_every_write, parse_write, split_lifetimes
 from kvctl.analysis.keys.log_gaps import LogGaps
+from kvctl.engine.key_copies import KeyCopies
+from kvctl_node.causality.causal_context import highest_by_actor
 from kvctl_node.protocol.events import (
     CopyLost,
     HintDelivered,
@@ -36,6 +40,17 @@ def mentions_key(event: NodeEvent, key: str) -> bool:
     if isinstance(event, KeyBatch):
         return key in (event.keys or ())
     return isinstance(event, KeyEvent) and event.key == key
+
+
+class KeyHistory(NamedTuple):
+    """The history that `kvctl why` and the dashboard's key page show."""
+
+    entries: Sequence[tuple[int, str]] = ()
+    """The time and the description of each write and each replication step."""
+    notes: Sequence[str] = ()
+    """The reasons why entries can be missing."""
+    cause: str = ""
+    """Why the key's current versions conflict, if that is known. No entry repeats it."""
 
 
 class KeyLog:
@@ -76,6 +91,22 @@ class KeyLog:
             if isinstance(event, RebuildStarted | RebuildFinished)
         ]
         return list(heapq.merge(self.events, rebuilds, key=_by_time))
+
+    def history(self, copies: KeyCopies | None) -> KeyHistory:
+        """Return the history that led to `copies`. It needs no notes if it has all their writes."""
+        if copies is None:
+            return KeyHistory(self.entries(), self.notes())
+        context, cause = copies.merged.context, ""
+        if len(copies.versions) > 1:
+            cause = describe_conflict(self.events, copies.versions, context)
+        entries = self.entries()
+        for index, (at_ms, text) in reversed(list(enumerate(entries))):
+            if (repeated := f"\n{cause}.") in text:
+                entries[index] = (at_ms, text.replace(repeated, ""))
+                break
+        writes = map(parse_write, split_lifetimes(self.events)[-1])
+        is_complete = not copies.unread and has_every_write(writes, highest_by_actor(context))
+        return KeyHistory(entries, [] if is_complete else self.notes(), cause)
 
     def notes(self) -> list[str]:
         """Return a clause for each reason why the history can be incomplete."""
@@ -183,13 +214,8 @@ def _count_unnamed(event: NodeEvent) -> int:
 
 
 def _describe_other(event: NodeEvent) -> str:
-    return "\n".join(_other_facts(event))
-
-
-def _other_facts(event: NodeEvent) -> Iterator[str]:
-    yield f"{describe_events([event])}."
-    if isinstance(event, KeyBatch) and (unnamed := _count_unnamed(event)):
-        yield (
-            f"The history is incomplete here: the event names only {len(event.keys or ())} "
-            f"keys, and this key may be among the other {unnamed:,}."
-        )
+    if isinstance(event, RebuildStarted):
+        return f"{event.node} started rebuilding: {event.reason}."
+    if isinstance(event, RebuildFinished):
+        return f"{event.node} finished rebuilding."
+    return f"{describe_events([event])}, perhaps including this key."

@@ -16,7 +16,7 @@ whose record has no clock.
 
 from bisect import bisect_right, insort
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.keys.key_history import Write, extract_writes
@@ -171,17 +171,12 @@ def find_lost_writes(
     return LostWrites(sorted(lost, key=lambda item: item.write.at_ms), is_complete)
 
 
-def describe_loss(writes: Sequence[Write]) -> Iterator[str]:
-    """Describe the lost writes of one key, with one fact per line."""
-    if not writes:
-        return
+def describe_loss(writes: Sequence[Write]) -> str:
+    """Describe the lost writes of one key, in a clause that follows the key's name."""
     dots = format_dots([write.dot for write in writes])
     nodes = join_with_and(sort_names({node for write in writes for node in write.acked}))
     if len(writes) == 1:
-        noun = "delete" if writes[0].op == "del" else "write"
-        yield f"The acknowledged {noun} {dots} is lost."
+        what, them = f"acknowledged {'delete' if writes[0].op == 'del' else 'write'} {dots}", "it"
     else:
-        yield f"{len(writes):,} acknowledged writes are lost: {dots}."
-    them = "it" if len(writes) == 1 else "them"
-    yield f"No node has {them}, or any version that superseded {them}."
-    yield f"Only {nodes} had acknowledged {them}, and that data was destroyed."
+        what, them = f"{len(writes):,} acknowledged writes ({dots})", "them"
+    return f"lost {what}: only {nodes} had acked {them}, and that data was destroyed"

@@ -1,4 +1,4 @@
-"""Explanations of how a read combines the siblings of a counter or a set into one value."""
+"""Descriptions of a counter or a set, and of the parts that a read combines it from."""
 
 from collections.abc import Iterator
 
@@ -14,8 +14,15 @@ ELEMENTS_SHOWN_MAX = 50
 _ELEMENT_CHARS_MAX = 60
 
 
+def describe_whole(version: Version) -> str:
+    """Return a phrase such as `a counter with total 7`."""
+    if version.elements is None:
+        return f"a counter with total {version.total}"
+    return f"a set of {pluralize(len(version.elements), 'element')}"
+
+
 def explain_parts(version: Version) -> Iterator[str]:
-    """Yield the parts of a counter or a set, each on an indented line, and how they combine."""
+    """Yield the parts of a counter or a set, each on an indented line."""
     return _explain_counter(version) if version.type == "counter" else _explain_set(version)
 
 
@@ -23,15 +30,8 @@ def _explain_counter(counter: Version) -> Iterator[str]:
     for dot, subtotal in counter.parts:
         owner = "loaded total" if dot[0] == RESTORED else f"subtotal of {dot[0]}"
         yield f"  {owner}: {int(subtotal)} (dot {format_dot(dot)})"
-    first, *rest = subtotals = [int(subtotal) for _, subtotal in counter.parts]
-    if sum(subtotals) != counter.total:
-        yield f"The total is {counter.total}, because a repeated load counts only once."
-    elif rest:
-        terms = "".join(f" {'-' if term < 0 else '+'} {abs(term)}" for term in rest)
-        yield f"The total is the sum of the subtotals: {first}{terms} = {counter.total}."
-    else:
-        yield f"The total is the only subtotal: {first}."
-    yield "Each node adds only to its own subtotal, so increments never conflict."
+    if sum(int(subtotal) for _, subtotal in counter.parts) != counter.total:
+        yield "  a repeated load counts only once"
 
 
 def _explain_set(version: Version) -> Iterator[str]:
@@ -44,8 +44,6 @@ def _explain_set(version: Version) -> Iterator[str]:
         yield f"  {_format_element(element)} ({noun} {listed})"
     if (omitted := len(dots) - ELEMENTS_SHOWN_MAX) > 0:
         yield f"  and {pluralize(omitted, 'more element')}"
-    yield "Each add creates a dot, and an element is in the set while it has a dot."
-    yield "A remove deletes only the dots that it has seen, so a concurrent add wins."
 
 
 def _format_element(element: bytes) -> str:

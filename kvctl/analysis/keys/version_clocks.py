@@ -1,36 +1,77 @@
-"""The versions' own vector clocks, and the entries that order them or make them conflict.
+"""The versions' own vector clocks, and the writes that make them concurrent.
 
-    {n1:2} precedes {n1:2, n2:1}, which adds n2:1.
-    {n1:2, n2:1} conflicts with {n1:2, n3:1}: only the first has n2:1, and only the second has n3:1.
+A record has one vector clock for the key, and one dot for each sibling. That shows that no sibling
+has seen another, but not which of the replaced writes each one had seen. A sibling's own clock
+comes from the event log, and is unknown if its write was not logged:
 
-A record stores one clock for the whole key. A version's own clock comes from the event of its
-write, and is unknown without that event.
+    n1  ■ ■ ◆        n1  ■ · ·        key's clock {n1:3, n4:1}, siblings n1:3 and n4:1,
+    n4  ·            n4  ◆            common ancestor {n1:1}
 """
 
-from collections.abc import Iterator, Mapping
-from itertools import combinations
+from collections.abc import Callable, Mapping
+from functools import reduce
+from typing import NamedTuple
 
-from kvctl.analysis.keys.write_clock import Dot, WriteClock, format_clock, format_spans, subtract
+from kvctl.analysis.cluster_view.observation import KeyConflict
+from kvctl.analysis.keys.write_clock import Dot, WriteClock, intersect
 from kvctl.schemas.data import VersionClockDocument
-from kvctl.text.dots import format_dot
+from kvctl.text.node_names import natural_order
 
-COMPARED_MAX = 3
-"""The most versions to compare with each other, or with one write."""
+SHARED, SEEN, OWN, UNSEEN, OMITTED = "#+@.<"
+"""The characters of a clock bar: a write that every sibling had seen, any other write that this one
+had seen, its own write, a write that it had not seen, and the start of a history that is too long.
+"""
 
 VersionClocks = Mapping[Dot, WriteClock | None]
 """The clock of each version of a key, or None if it is unknown."""
 
 
-def describe_versions(clocks: VersionClocks) -> Iterator[str]:
-    """Yield each version's clock, and then the comparisons of the first few known ones."""
-    for dot, clock in clocks.items():
-        if clock is None:
-            yield f"The clock of {format_dot(dot)} is unknown: it is not in the event log."
-        else:
-            yield f"The clock of {format_dot(dot)} is {format_clock(clock)}."
-    known = [clock for clock in clocks.values() if clock is not None]
-    for first, second in combinations(known[:COMPARED_MAX], 2):
-        yield compare_clocks(first, second)
+class ClockEntry(NamedTuple):
+    """One node's entry in a sibling's vector clock."""
+
+    node: str
+    counter: int
+    bar: str
+    """One character for each of the node's writes to the key."""
+
+
+def common_ancestor(conflict: KeyConflict) -> WriteClock | None:
+    """Return the writes that every sibling had seen, or None if a sibling's clock is unknown."""
+    clocks = [version.clock for version in conflict.versions if version.clock is not None]
+    return reduce(intersect, clocks) if len(clocks) == len(conflict.versions) else None
+
+
+def key_clock(conflict: KeyConflict) -> WriteClock:
+    """Return the key's stored clock, which merges those of all its siblings."""
+    return WriteClock(saw=dict(conflict.clock))
+
+
+def sibling_clock(conflict: KeyConflict, index: int, width: int) -> list[ClockEntry]:
+    """Return a sibling's clock by node, with bars of at most `width`, or [] if it is unknown."""
+    version, ancestor = conflict.versions[index], common_ancestor(conflict)
+    clock = version.clock
+    if clock is None:
+        return []
+
+    def mark(dot: Dot) -> str:
+        if dot == version.dot:
+            return OWN
+        if ancestor is not None and ancestor.has_seen(dot):
+            return SHARED
+        return SEEN if clock.has_seen(dot) else UNSEEN
+
+    return [
+        ClockEntry(node, clock.saw.get(node, 0), draw_clock_bar((node, top), width, mark))
+        for node, top in sorted(conflict.clock, key=lambda entry: natural_order(entry[0]))
+    ]
+
+
+def draw_clock_bar(last: Dot, width: int, mark: Callable[[Dot], str]) -> str:
+    """Draw a node's writes up to `last`, omitting the first ones if they exceed `width`."""
+    node, top = last
+    first = max(1, top - width + 1)
+    line = "".join(mark((node, number)) for number in range(first, top + 1))
+    return OMITTED + line[1:] if first > 1 else line
 
 
 def clock_documents(clocks: VersionClocks) -> list[VersionClockDocument]:
@@ -40,16 +81,3 @@ def clock_documents(clocks: VersionClocks) -> list[VersionClockDocument]:
         else VersionClockDocument(dot, sorted(clock.saw.items()), list(clock.unseen))
         for dot, clock in clocks.items()
     ]
-
-
-def compare_clocks(first: WriteClock, second: WriteClock) -> str:
-    """Say how two different clocks relate, and name the entries that decide it."""
-    only_first, only_second = subtract(first, second), subtract(second, first)
-    if only_first and only_second:
-        return (
-            f"{format_clock(first)} conflicts with {format_clock(second)}: only the first has "
-            f"{format_spans(only_first)}, and only the second has {format_spans(only_second)}."
-        )
-    earlier, later = (second, first) if only_first else (first, second)
-    added = format_spans(only_first or only_second)
-    return f"{format_clock(earlier)} precedes {format_clock(later)}, which adds {added}."

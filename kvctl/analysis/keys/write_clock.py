@@ -69,13 +69,6 @@ def intersect(one: WriteClock, other: WriteClock) -> WriteClock:
     )
 
 
-def subtract(one: WriteClock, other: WriteClock) -> list[Span]:
-    """Return the writes that only the first clock includes."""
-    beyond = [(node, other.saw.get(node, 0) + 1, highest) for node, highest in one.saw.items()]
-    lacking = clock_of_spans([*other.unseen, *(span for span in beyond if span[1] <= span[2])])
-    return list(intersect(one, lacking).spans())
-
-
 def format_spans(spans: Iterable[Span]) -> str:
     """Format writes as `n1:1..2, n2:1`."""
     return ", ".join(
@@ -85,12 +78,12 @@ def format_spans(spans: Iterable[Span]) -> str:
 
 
 def format_clock(clock: WriteClock, separator: str = ", ") -> str:
-    """Format a clock as `{n1:3, n2:1}`, followed by any gaps, as in `except n1:1..2`."""
+    """Format a clock as `{n1:3, n2:1}`, followed by any gaps, as in `(n1:1..2 unseen)`."""
     nodes = sorted(clock.saw, key=natural_order)
     gaps = format_spans(clock.unseen)
     entries = separator.join(f"{node}:{clock.saw[node]}" for node in nodes)
     vector = "{" + entries + "}"
-    return f"{vector} except {gaps}" if gaps else vector
+    return f"{vector} ({gaps} unseen)" if gaps else vector
 
 
 class Numbering:

@@ -1,20 +1,25 @@
 """`kvctl conflicts`: list the keys that have siblings."""
 
+import sys
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from functools import cached_property
 from typing import Any
 
-from kvctl.analysis.keys.key_conflict import find_version_clocks
+from kvctl.analysis.keys.history_text import describe_conflict
+from kvctl.analysis.keys.key_conflict import find_version_clocks, to_key_conflict
 from kvctl.analysis.keys.key_history import parse_write
 from kvctl.analysis.keys.logged_writes import LoggedWrites
 from kvctl.analysis.keys.version_clocks import VersionClocks, clock_documents
+from kvctl.analysis.keys.write_clock import format_clock
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Explain, Limit, Prefix, Via
 from kvctl.cli.registration import command
-from kvctl.cli.render.explain import EXPLAINED_MAX, explain_siblings
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
-from kvctl.cli.render.siblings import describe_dot, format_sibling
+from kvctl.cli.render.sibling_clocks import draw_clocks, draw_legend
+from kvctl.cli.render.siblings import abbreviate_key, format_sibling
 from kvctl.client import GetResult
+from kvctl.client.results import stored_object
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.roles import Events
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
@@ -22,6 +27,8 @@ from kvctl.text.dots import format_dot
 
 TABLE_ROWS_MAX = 1000
 """Rows to buffer before printing a table, so that a long listing streams in bounded memory."""
+EXPLAINED_MAX = 3
+"""The most keys that `--explain` explains."""
 
 
 @command("conflicts", needs=Capability.SIBLINGS)
@@ -46,12 +53,12 @@ def conflicts(
 
     Examples:
       kvctl conflicts
-      kvctl conflicts --explain    compare the siblings' own vector clocks
+      kvctl conflicts --explain    show the cause, and compare the vector clocks
       kvctl conflicts --partial    list what is reachable during an outage
       kvctl conflicts cart: -o jsonl | jq -r .key
     """
     first: list[GetResult] = []
-    count, clocks = 0, _ClockFinder(run)
+    count, logs = 0, _Explainer(run)
     with (
         run.connect(at) as client,
         reporting_gaps(run, partial=partial) as gaps,
@@ -65,27 +72,29 @@ def conflicts(
             count += 1
             if count <= EXPLAINED_MAX:
                 first.append(result)
-            listing.add(result, clocks.of(result) if explain and run.out.is_json else None)
+            listing.add(result, logs.clocks(result) if explain and run.out.is_json else None)
+        scope = f"{'reachable ' if gaps else ''}keys"
+        if prefix:
+            scope += f" with prefix '{prefix.decode(errors='replace')}'"
+        if explain and count == 1:  # The answer precedes the table, which is still buffered.
+            run.out.explain([logs.cause(first[0])])
+        elif explain:
+            number = f"At least {count:,}" if count == limit else f"{count:,}"
+            run.out.explain([f"{number if count else 'No'} {scope} have siblings."])
     run.out.end_items()
     run.out.note_truncated()
     if explain:
-        explained = {
-            result.text: ([sibling.dot for sibling in result.siblings], clocks.of(result))
-            for result in first
-        }
-        run.out.explain(explain_siblings(explained, count - len(first)))
-    elif first:
-        dot = format_dot(first[0].siblings[0].dot)
-        run.out.note_if_table(f"{describe_dot(dot)}; add --explain for details")
+        run.out.explain(logs.details(first, count))
+    elif count:
+        run.out.note_if_table("hint: add --explain to see why the versions conflict")
     else:
-        matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
-        run.out.note_if_table(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
+        run.out.note_if_table(f"no {scope} have siblings")
     if not count and prefix in (b"list", b"ls", b"show", b"all"):
         run.out.note(f"hint: {prefix.decode()!r} is a key prefix here; omit it to match all keys")
 
 
-class _ClockFinder:
-    """The siblings' own clocks. The event logs are read once, for the first key."""
+class _Explainer:
+    """What the event logs say about siblings. They are read once, for the first key."""
 
     def __init__(self, run: Invocation) -> None:
         self._run = run
@@ -94,9 +103,32 @@ class _ClockFinder:
     def _logged(self) -> LoggedWrites:
         return LoggedWrites(Events.of(self._run.engine).events())
 
-    def of(self, result: GetResult) -> VersionClocks:
+    def clocks(self, result: GetResult) -> VersionClocks:
         writes = list(map(parse_write, self._logged.of(result.text)))
         return find_version_clocks(result, writes, self._run.engine.config.cluster_id)
+
+    def cause(self, result: GetResult) -> str:
+        state = f"Key '{abbreviate_key(result.key)}' has {len(result.siblings)} siblings"
+        stored = stored_object(result)
+        cause = describe_conflict(self._logged.of(result.text), stored.siblings, stored.context)
+        return f"{state}: {cause}." if cause else f"{state}."
+
+    def details(self, first: Sequence[GetResult], count: int) -> Iterator[str]:
+        """Yield the clocks of the `first` of `count` keys, and the causes if there are several."""
+        drawn = []
+        for result in first:
+            if count > 1:
+                yield self.cause(result)
+            writes = list(map(parse_write, self._logged.of(result.text)))
+            conflict = to_key_conflict(result, writes, self._run.engine.config.cluster_id)
+            clocks = [format_clock(item.clock) if item.clock else "?" for item in conflict.versions]
+            yield from draw_clocks(conflict, {"clock": clocks}, sys.stderr)
+            drawn.append(conflict)
+        yield from draw_legend(drawn, sys.stderr)
+        if count > len(first):
+            yield "Run `kvctl why KEY` to explain any of the other keys."
+        elif count:
+            yield "See `kvctl help vector clock`."
 
 
 class _ConflictListing:

@@ -1,13 +1,15 @@
 """`kvctl why`: reconstruct the write history of a key from the events of all nodes."""
 
+import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from typing import Annotated, NamedTuple
 
 from kvctl.analysis.diagrams.space_time import format_local_time, spans_days, timeline_text
 from kvctl.analysis.event_format import format_fields
 from kvctl.analysis.keys.copy_table import concurrent_dots, describe_comparison, describe_rebuild
-from kvctl.analysis.keys.key_conflict import find_version_clocks
+from kvctl.analysis.keys.key_conflict import find_version_clocks, to_key_conflict
 from kvctl.analysis.keys.key_history import (
     Write,
     WriteEffect,
@@ -16,14 +18,15 @@ from kvctl.analysis.keys.key_history import (
     split_lifetimes,
     trace_history,
 )
-from kvctl.analysis.keys.key_log import KeyLog
+from kvctl.analysis.keys.key_log import KeyHistory, KeyLog
 from kvctl.analysis.keys.lost_writes import DataLosses, describe_loss, is_lost
 from kvctl.analysis.keys.stored_records import format_dots
-from kvctl.analysis.keys.typed_values import explain_parts
-from kvctl.analysis.keys.version_clocks import VersionClocks, clock_documents, describe_versions
+from kvctl.analysis.keys.typed_values import describe_whole, explain_parts
+from kvctl.analysis.keys.version_clocks import clock_documents
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
-from kvctl.cli.render.siblings import describe_dot, format_sibling
+from kvctl.cli.render.sibling_clocks import draw_clocks, draw_legend
+from kvctl.cli.render.siblings import abbreviate_key, format_sibling
 from kvctl.client.arguments import check_key
 from kvctl.client.client import stale_reads_default
 from kvctl.client.observing import observe_key
@@ -37,9 +40,12 @@ from kvctl.engine.roles import Copies
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import logged_nodes, read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
+from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import escape_line
 from kvctl.text.dots import format_dot
-from kvctl.text.node_names import join_with_and, sort_names
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import describe_state, format_names, join_with_and, sort_names
+from kvctl.text.wrap import wrap_text
 from kvctl_node.advice import Advice
 from kvctl_node.causality.causal_context import highest_by_actor, split_actor
 from kvctl_node.causality.dvvset import encode_object
@@ -48,6 +54,7 @@ from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.events import ClockTruncated, KeyWritten, NodeEvent
 
 _HIDDEN_FIELDS = ("key", "keys", "actors")
+_TEXT_WIDTH_MIN = 30
 
 
 class _State(NamedTuple):
@@ -56,7 +63,8 @@ class _State(NamedTuple):
     copies: KeyCopies
     merged: GetResult
     """What a read of every copy would return."""
-    clocks: VersionClocks
+    writes: Sequence[Write]
+    """The logged writes since the key last started over, with their dots as logged."""
     lost: Sequence[Write]
 
 
@@ -69,15 +77,17 @@ def why(
 ) -> ExitCode:
     """Explain the write history of a key.
 
-    Shows which node coordinated each write, the write's own vector clock, how siblings were created
-    and resolved, and when hints were stored and delivered. For a linearizable key, it shows each
-    revision, and for a counter or a set, each update. It ends with the key's current state, any
-    stale replicas and any acknowledged write that is lost, for which it reads the nodes as
-    `kvctl inspect` does. A linearizable key is read from a quorum instead.
+    The first line gives the key's state and its cause, including any acknowledged write that is
+    lost. The clocks of any siblings and any stale replicas follow. For that, the command reads the
+    nodes as `kvctl inspect` does, or a quorum if the key is linearizable.
 
-    Under heavy load, nodes record only a sample of the writes, and they delete old events. The
-    event for a batch of hints or repairs names only some of its keys. A note says when the history
-    can be incomplete. Exits with code 1 if no events are recorded for the key, even if it exists.
+    The history then lists each write with its coordinator, its vector clock, the versions that it
+    overwrote and the nodes that acknowledged it, and the hints and repairs in between.
+    `n4 (for n2)` is a fallback node that stored a hint for n2.
+
+    Under heavy load, nodes record only a sample of the writes, and they delete old events. A note
+    says when the history can lack a write. Exits with code 1 if no events are recorded for the key,
+    even if it exists.
 
     Examples:
       kvctl why cart:7               show the history of a key
@@ -90,23 +100,35 @@ def why(
     for event in read_events(directory, names):
         log.add(event)
         losses.add(event)
-    events, history = log.events, trace_history(log.events)
+    events, effects = log.events, trace_history(log.events)
     is_linearizable = text.startswith(tuple(config.linearizable))
     state = None if is_linearizable else _read_state(run, key, events, losses)
-    now = _describe_state(run, state, history) if state else _describe_linearizable_key(run, key)
+    history = log.history(state.copies if state else None)
     if run.out.is_json:
-        clocks, lost = (state.clocks, state.lost) if state else ({}, ())
-        writes = [_write_document(entry, lost) for entry in history]
+        cluster_id, lost = config.cluster_id, state.lost if state else ()
+        clocks = find_version_clocks(state.merged, state.writes, cluster_id) if state else {}
+        writes = [_write_document(entry, lost) for entry in effects]
         run.out.json_line(StoryDocument(text, writes, clock_documents(clocks)))
-    elif diagram:
-        _print_timeline(run, log, history, names)
-        _print_entry(run, "now", now)
     else:
-        _print_history(run, log, history, now)
+        answer, *details = (
+            _describe_state(run, state, effects, history.cause)
+            if state
+            else [_describe_linearizable(run, key)]
+        )
+        for line in (f"Key '{abbreviate_key(key)}' {answer}.", *details):
+            run.out.wrapped_line(line)
+        if history.entries:
+            run.out.line("")
+        if diagram:
+            _print_timeline(run, log, effects, names)
+        else:
+            _print_history(run, history)
     if not events:
         run.out.note("no events found for this key")
-    for cause in log.notes():
+    for cause in history.notes:
         run.out.note(f"the history can be incomplete: {cause}")
+    if state and len(state.merged.siblings) > 1:
+        run.out.note_if_table("See `kvctl help vector clock`.")
     if not events and text in names:
         run.out.note(
             Advice(
@@ -125,9 +147,8 @@ def _read_state(
     cluster_id, logged = run.engine.config.cluster_id, split_lifetimes(events)[-1]
     visible = encode_object(without_expired(copies.merged, copies.now_ms))
     merged = GetResult(key, visible, cluster_id=cluster_id)
-    clocks = find_version_clocks(merged, list(map(parse_write, logged)), cluster_id)
     lost = [item.write for item in losses.endangered(logged) if is_lost(item, copies)]
-    return _State(copies, merged, clocks, lost)
+    return _State(copies, merged, list(map(parse_write, logged)), lost)
 
 
 def _write_document(entry: WriteEffect, lost: Sequence[Write]) -> WriteDocument:
@@ -148,44 +169,39 @@ def _write_document(entry: WriteEffect, lost: Sequence[Write]) -> WriteDocument:
     )
 
 
-def _print_history(
-    run: Invocation, log: KeyLog, history: list[WriteEffect], current_state: Iterable[str]
-) -> None:
-    entries, now_ms = log.entries(), int(time.time() * 1000)
-    with_date = spans_days(now_ms, *(at_ms for at_ms, _ in entries))
+def _print_history(run: Invocation, history: KeyHistory) -> None:
+    entries, width = history.entries, terminal_width(sys.stdout)
+    with_date = spans_days(int(time.time() * 1000), *(at_ms for at_ms, _ in entries))
     for at_ms, text in entries:
-        _print_entry(run, format_local_time(at_ms, with_date=with_date), text.split("\n"))
-    now = "now".ljust(len(format_local_time(now_ms, with_date=with_date)))
-    _print_entry(run, now, current_state)
-    if history and history[-1].write.how not in ("paxos", "update"):
-        last = format_dot(history[-1].write.dot)
-        run.out.note_if_table(f"{describe_dot(last)}; see `kvctl help vector clock`")
+        margin = f"{format_local_time(at_ms, with_date=with_date)}  "
+        for fact in text.split("\n"):
+            room = max(_TEXT_WIDTH_MIN, width - len(margin))
+            for row in wrap_text(escape_unprintable(fact), room) if width else [fact]:
+                run.out.line(margin + row)
+                margin = " " * len(margin)
 
 
-def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
-    """Print one fact per line, with the time in front of the first."""
-    for index, fact in enumerate(facts):
-        run.out.wrapped_line(f"{'' if index else when:<{len(when)}}  {fact}")
-
-
-def _describe_state(run: Invocation, state: _State, history: list[WriteEffect]) -> Iterator[str]:
-    """Describe the merge of all copies of the key, and the nodes that differ from it."""
+def _describe_state(
+    run: Invocation, state: _State, history: list[WriteEffect], cause: str
+) -> Iterator[str]:
+    """Yield a clause that follows the key's name, and then the lines of evidence for it."""
     copies, result = state.copies, state.merged
+    clause = _describe_merged(run, state, cause)
+    if state.lost:
+        yield describe_loss(state.lost)
+        if copies.merged.siblings:
+            yield f"It {clause}."
+    else:
+        yield clause
+    if len(result.siblings) > 1:
+        conflict = to_key_conflict(result, state.writes, run.engine.config.cluster_id)
+        values = [format_sibling(run.out, sibling) for sibling in result.siblings]
+        yield from draw_clocks(conflict, {"value": values}, sys.stdout)
+        yield from draw_legend([conflict], sys.stdout)
+    elif result.found and result.type != "value":
+        yield from explain_parts(result.siblings[0])
+    yield from _describe_renumbering(copies, history)
     nodes = copies.document.nodes.values()
-    if result.found:
-        is_met = copies.document.verdict == "siblings"
-        yield from _describe_values(run, result, "siblings" if is_met else "concurrent versions")
-        if copies.document.verdict == "concurrent":
-            yield "No node that was read holds them all; they become siblings when they meet."
-        yield from describe_versions(state.clocks)
-        yield from _describe_renumbering(copies, history)
-    elif stored_object(result).siblings:
-        yield "The key was deleted; the newest version that was found is a tombstone."
-    elif copies.merged.siblings:
-        yield "The newest data that was found has expired."
-    elif checked := sort_names(copy.node for copy in nodes if copy.result == "no copy"):
-        yield f"The key was not found on {join_with_and(checked)}."
-    yield from describe_loss(state.lost)
     if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
         yield f"This includes the files of {join_with_and(offline)}, which reads cannot reach now."
     yield from _describe_lagging_copies(copies)
@@ -193,18 +209,46 @@ def _describe_state(run: Invocation, state: _State, history: list[WriteEffect]) 
         yield from _describe_last_resort(run, result.key)
 
 
+def _describe_merged(run: Invocation, state: _State, cause: str) -> str:
+    """Describe the merge of all copies of the key, in a clause that follows its name."""
+    copies, result = state.copies, state.merged
+    if len(result.siblings) > 1:
+        noun = "siblings" if copies.document.verdict == "siblings" else "concurrent versions"
+        return f"has {len(result.siblings)} {noun}" + (f": {cause}" if cause else "")
+    if result.found and result.type != "value":
+        return f"is {describe_whole(result.siblings[0])}"
+    if result.found:
+        version = result.siblings[0]
+        return f"has one version, {format_dot(version.dot)} = {format_sibling(run.out, version)}"
+    if tombstones := stored_object(result).siblings:
+        dots = [display_dot(tombstone, copies.merged.context) for tombstone in tombstones]
+        return f"was deleted by {format_dots(dots)}"
+    if copies.merged.siblings:
+        return "has expired"
+    nodes = copies.document.nodes.values()
+    checked = sort_names(copy.node for copy in nodes if copy.result == "no copy")
+    return f"was not found on {join_with_and(checked)}" if checked else "could not be read"
+
+
 def _describe_lagging_copies(copies: KeyCopies) -> Iterator[str]:
+    """Describe the nodes that differ from the merge. Replicas that differ alike share a clause."""
+    diverged: defaultdict[str, list[str]] = defaultdict(list)
+    stale: defaultdict[str, list[str]] = defaultdict(list)
     for copy in copies.document.nodes.values():
         if copy.current is None:
             yield f"{copy.node} could not be read, and may hold other versions: {copy.problem}."
         elif copy.rebuilding:
             comparison = "" if copy.current else f" ({describe_comparison(copies, copy)})"
             yield f"{describe_rebuild(copy)}{comparison}."
-        elif copy.role == "replica" and concurrent_dots(copies, copy):
-            held = format_dots([version.dot for version in copy.versions])
-            yield f"{copy.node} has {held} ({describe_comparison(copies, copy)})."
+        elif copy.versions and concurrent_dots(copies, copy):
+            diverged[format_dots([version.dot for version in copy.versions])].append(copy.node)
         elif copy.role == "replica" and not copy.current:
-            yield f"{copy.node} is stale ({describe_comparison(copies, copy)})."
+            stale[describe_comparison(copies, copy)].append(copy.node)
+    if diverged:
+        places = (f"{dots} on {format_names(nodes)}" for dots, nodes in sorted(diverged.items()))
+        yield f"They have not met yet: {'; '.join(places)}."
+    for comparison, nodes in stale.items():
+        yield f"{describe_state(nodes, 'stale', 'replicas')} ({comparison})."
 
 
 def _describe_renumbering(copies: KeyCopies, history: list[WriteEffect]) -> Iterator[str]:
@@ -214,8 +258,8 @@ def _describe_renumbering(copies: KeyCopies, history: list[WriteEffect]) -> Iter
         dot = display_dot(version, context)
         if in_history.get(dot, dot) != dot:
             yield (
-                f"Version {format_dot(dot)} is write {format_dot(in_history[dot])} above; "
-                f"the numbers differ because {dot[0]} lost data."
+                f"Version {format_dot(dot)} is write {format_dot(in_history[dot])} below, because "
+                f"the key's clock or the log lacks an earlier write of {dot[0]}."
             )
 
 
@@ -245,33 +289,15 @@ def _describe_stale_read(run: Invocation, result: GetResult) -> Iterator[str]:
     )
 
 
-def _describe_linearizable_key(run: Invocation, key: bytes) -> Iterator[str]:
+def _describe_linearizable(run: Invocation, key: bytes) -> str:
+    """Return a clause that follows the key's name."""
     try:
         result = _observe(run, key)
     except (ClusterUnreachableError, UnavailableError) as error:
-        yield f"The key cannot be read: {error.message}"
-        return
+        return f"cannot be read: {error.message}"
     if result.found:
-        yield from _describe_values(run, result, "concurrent versions")
-    else:
-        yield "The key has no value: it was deleted, has expired or was never written."
-
-
-def _describe_values(run: Invocation, result: GetResult, plural: str) -> Iterator[str]:
-    """Describe the versions of a key. `plural` is the name for several of them."""
-    versions = [
-        f"{format_dot(sibling.dot)} = {format_sibling(run.out, sibling)}"
-        for sibling in result.siblings
-    ]
-    if result.revision:
-        yield f"The key has revision {result.revision}: {run.out.format_value(result.value)}"
-    elif result.type in ("counter", "set"):
-        yield f"The key holds a {result.type}, which reads combine from these parts:"
-        yield from explain_parts(result.siblings[0])
-    elif len(versions) == 1:
-        yield f"The key has one version: {versions[0]}"
-    else:
-        yield f"The key has {len(versions)} {plural}: {', '.join(versions)}"
+        return f"has revision {result.revision} = {run.out.format_value(result.value)}"
+    return "has no value: it was deleted, has expired or was never written"
 
 
 def _print_timeline(

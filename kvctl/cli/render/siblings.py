@@ -179,14 +179,6 @@ def format_clock(version: Sequence[tuple[str, int]]) -> str:
     return " ".join(map(format_dot, sorted_by_name(dict(version))))
 
 
-def describe_dot(dot: str) -> str:
-    """Return a sentence that explains a dot such as `n1:3`."""
-    node = dot.rpartition(":")[0]
-    return (
-        f"version {dot} is named after its coordinator, {node}, and that node's counter for the key"
-    )
-
-
 def is_tombstone(result: GetResult) -> bool:
     """Return True if a missing key still has a tombstone. The read must have used `explain`."""
     responses = (result.explanation or {}).get("answers", {}).values()

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from kvctl.analysis.keys.typed_values import explain_parts
+from kvctl.analysis.keys.typed_values import describe_whole, explain_parts
 from kvctl.cli.request_explanation.evidence import Evidence, find_tally, replicas_in_move
 from kvctl.cli.request_explanation.records import Standing, compare
 from kvctl.cli.request_explanation.rows import has_stored
@@ -18,7 +18,7 @@ from kvctl_node.protocol.request_facts import RequestFacts
 
 
 def describe_outcome(evidence: Evidence) -> Iterator[str]:
-    """Yield the sentences that conclude an explanation."""
+    """Yield a sentence that states the outcome, and then any remarks on it."""
     outcome, facts = evidence.outcome, evidence.facts
     if isinstance(outcome, StoreError):
         yield from _describe_failure(evidence, outcome)
@@ -44,9 +44,11 @@ def _describe_read(result: GetResult, facts: RequestFacts | None) -> Iterator[st
         yield f"The read returned {count} concurrent versions as siblings: {dots}."
     elif result.type == "value":
         yield f"The read returned version {dots}, the newest live one that reached it in time."
+    else:
+        yield f"The read returned {describe_whole(result.siblings[0])}."
     for version in result.siblings:
         if version.type != "value":
-            yield f"The read combined a {version.type} from these parts:"
+            yield f"The {version.type} has these parts:"
             yield from explain_parts(version)
 
 
@@ -99,19 +101,8 @@ def describe_blind_spots(result: GetResult, facts: RequestFacts) -> Iterator[str
 def _describe_linearizable_read(result: GetResult, facts: RequestFacts | None) -> Iterator[str]:
     explanation = result.explanation or {}
     rounds, ballot = explanation["rounds"], explanation["ballot"]
-    if len(rounds) == 1:
-        agreement = f"voted for ballot {ballot}" if ballot else "no record"
-        yield f"One round was enough, because the replicas that counted had {agreement}."
-    else:
-        yield (
-            f"The first round did not prove agreement on an unexpired record, so the read took "
-            f"{len(rounds)} rounds ({', '.join(rounds)}) to settle on ballot {ballot}."
-        )
     if result.found:
-        yield (
-            f"The value has revision {result.revision}; pass `--if-revision {result.revision}` to "
-            "`put` to write only if it is unchanged."
-        )
+        yield f"The read returned revision {result.revision}."
     elif not ballot:
         yield "A majority has no record of the key, so its revision is 0."
     elif facts is not None and _found_expired_proposal(facts):
@@ -120,6 +111,14 @@ def _describe_linearizable_read(result: GetResult, facts: RequestFacts | None) -
         yield (
             "The key has no value, so its revision is 0. kvctl cannot tell whether it was deleted, "
             "has expired or was never written."
+        )
+    if len(rounds) == 1:
+        agreement = f"voted for ballot {ballot}" if ballot else "no record"
+        yield f"One round was enough, because the replicas that counted had {agreement}."
+    else:
+        yield (
+            f"The first round did not prove agreement on an unexpired record, so the read took "
+            f"{len(rounds)} rounds ({', '.join(rounds)}) to settle on ballot {ballot}."
         )
 
 

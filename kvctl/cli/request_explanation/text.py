@@ -1,4 +1,4 @@
-"""The layout of an explanation: an introduction, one row per replica, and the outcome."""
+"""The layout of an explanation: the outcome, the quorum, one row per replica, and any caveats."""
 
 from collections.abc import Iterator, Sequence
 
@@ -31,6 +31,8 @@ _UNITS = {
 
 def explain_request(evidence: Evidence, width: int = 0) -> Iterator[str]:
     """Yield the lines of an explanation. The rows are wrapped to `width` cells unless it is 0."""
+    answer, *remarks = describe_outcome(evidence)
+    yield answer
     for reason in evidence.redirects:
         yield f"The {evidence.operation} was redirected: {reason}."
     facts = evidence.facts
@@ -41,7 +43,7 @@ def explain_request(evidence: Evidence, width: int = 0) -> Iterator[str]:
         yield from _introduce(evidence, facts)
         rows = build_rows(evidence, facts)
     yield from _format_table(rows, width)
-    yield from describe_outcome(evidence)
+    yield from remarks
     if facts is not None and _raises_overlap_question(evidence, facts):
         yield "See `kvctl help guarantees` for what R+W > N does and does not ensure."
 
@@ -60,16 +62,15 @@ def _raises_overlap_question(evidence: Evidence, facts: RequestFacts) -> bool:
 
 def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
     coordinator, operation = facts.coordinator, evidence.operation
-    forwarded = f", which {facts.forwarder} forwarded to it" if facts.forwarder else ""
-    yield (
-        f"{coordinator} coordinated the {operation}{forwarded}. The key is in token range "
-        f"{facts.partition}."
-    )
+    forwarded = f" that {facts.forwarder} forwarded" if facts.forwarder else ""
+    role = f"{coordinator} coordinated the {operation}{forwarded} (token range {facts.partition})"
+    if facts.paxos_rounds is None and facts.tallies:
+        needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
+        yield f"{role} and needed {', and '.join(needs)}."
+    else:
+        yield f"{role}."
     if facts.paxos_rounds is not None:
         yield _describe_paxos_quorum(facts)
-    elif facts.tallies:
-        needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
-        yield f"It needed {', and '.join(needs)}."
     if _was_retried(evidence):
         yield "The request took more than one attempt, and the rows describe only this one."
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from rich.text import Text
 
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.keys.key_history import history_entries
+from kvctl.analysis.keys.history_text import history_entries
 from kvctl.analysis.keys.typed_values import explain_parts
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.key_browser.requests import KeyDetails
@@ -105,8 +105,7 @@ def _versions(
             Text(about, DIM if sibling.type == "value" else ""),
         )
         if sibling.type != "value":
-            for line in explain_parts(sibling):
-                yield Text(line) if line.startswith(" ") else Text(f"  {line}", DIM)
+            yield from map(Text, explain_parts(sibling))
         elif sibling.value is not None:
             text = sibling.value[:VALUE_BYTES_MAX].decode("utf-8", "backslashreplace")
             yield from (Text(f"  {line}") for line in text.split("\n"))

@@ -20,7 +20,7 @@
 * `repairs`: the running and latest rebuilds, joins and repairs.
 * `ring_walk`: the primary replicas and fallback nodes of a key.
 * `short_keys`: the abbreviation of a key that does not fit.
-* `sibling_clocks`: why the versions of a key are concurrent.
+* `sibling_clocks`: the conflicts to show, and how their values differ.
 * `surveyed_view`: the view of a series of surveys, and the rates derived from them.
 * `throughput_history`: recent request rates, latency and failures.
 * `value_excerpts`: the parts of long values that tell them apart.

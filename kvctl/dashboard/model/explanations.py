@@ -15,11 +15,11 @@ from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
+from kvctl.analysis.keys.version_clocks import common_ancestor, key_clock
 from kvctl.analysis.keys.write_clock import format_clock
 from kvctl.analysis.merkle.merkle_diff import LevelDiff, Pair, TreeLevel, TreePosition
 from kvctl.cluster.config.explain import explain
 from kvctl.dashboard.model.outages import outage
-from kvctl.dashboard.model.sibling_clocks import common_ancestor, key_clock
 from kvctl.health.multi_dc_quorum import MultiDcQuorum
 from kvctl.health.node_states import Condition
 from kvctl.text.dots import format_dot
@@ -260,7 +260,7 @@ def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
     if gaps:
         node, counter, _ = gaps[0]
         yield (
-            f"A counter covers all of a node's earlier writes, unless `except` lists them: the "
+            f"A counter covers all of a node's earlier writes, except any marked `unseen`: the "
             f"client had not read {node}:{counter}, so its write did not replace that one."
         )
     ancestor = common_ancestor(conflict)

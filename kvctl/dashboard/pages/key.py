@@ -15,11 +15,12 @@ from textual.timer import Timer
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.keys.copy_table import HEADINGS, PROPOSAL_NOTE, copy_notes, describe_problem
+from kvctl.analysis.keys.key_log import KeyHistory
 from kvctl.analysis.keys.key_verdict import describe_verdict
 from kvctl.analysis.keys.stored_records import FormatValue
 from kvctl.dashboard.actions.context_menu import Menu
 from kvctl.dashboard.feeds.base import FeedKind
-from kvctl.dashboard.key_reports import KeyHistory, KeyReport
+from kvctl.dashboard.key_reports import KeyReport
 from kvctl.dashboard.model.explanations import Explanation
 from kvctl.dashboard.model.key_facts import KeyPlace, observed_history, place_key, scanned_conflict
 from kvctl.dashboard.model.short_keys import shorten_key
@@ -72,7 +73,7 @@ class KeyPage(Page):
     COPIES_SHARE_MAX: ClassVar[float] = 0.7
     """The part of the room below the strip that the copies may take."""
     DEFAULT_CSS = """
-    KeyPage #key-verdict { max-height: 3; }
+    KeyPage #key-verdict { max-height: 4; }
     KeyPage #key-body { height: 1fr; }
     KeyPage #key-history { height: 1fr; }
     """
@@ -201,7 +202,9 @@ class KeyPage(Page):
         name = clip(self.key, max(20, self.app.size.width // 3))
         if self.key != self.key.strip():
             name = f"'{name}'"
-        verdict.show(Text.assemble((name, "bold"), "  ", self._verdict(context)))
+        history = self._report and self._report.history
+        cause = [Text(f"{history.cause}.")] if history and history.cause else []
+        verdict.show(Text.assemble((name, "bold"), "  ", self._verdict(context)), *cause)
         self._paint_strip(context, place)
         self._paint_copies(context, () if isinstance(place, str) else place.replicas)
         self._paint_history(context)

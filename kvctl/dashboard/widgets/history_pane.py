@@ -9,7 +9,7 @@ from textual.binding import Binding, BindingType
 from textual.containers import VerticalScroll
 
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.dashboard.key_reports import KeyHistory
+from kvctl.analysis.keys.key_log import KeyHistory
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import DIM, WARN

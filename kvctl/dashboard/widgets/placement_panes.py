@@ -7,7 +7,6 @@ from itertools import zip_longest
 
 from rich.text import Text
 
-from kvctl.analysis.diagrams.range_strip import DYNAMO_NOTE, FALLBACK_LEGEND
 from kvctl.dashboard.model.key_facts import KeyPlace, place_key
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM
@@ -43,12 +42,9 @@ class PlacementPane(TextPane):
         elif context.view.is_last_write_wins:  # Cassandra has no table and no fallback nodes.
             lines = _steps(context, place)
         else:
-            legend = fallback_legend(
-                context, place.strip, FALLBACK_LEGEND, is_linearizable=is_linearizable
-            )
-            notes = [Text(DYNAMO_NOTE, DIM), legend]
+            legend = fallback_legend(context, place.strip, is_linearizable=is_linearizable)
             width = last_size(self).width or self.app.size.width
-            lines = [*_steps_and_table(context, place, width, lines_max - len(notes)), *notes]
+            lines = [*_steps_and_table(context, place, width, lines_max - 1), legend]
         self.show(*lines, layout=len(lines) != self.size.height)
 
 

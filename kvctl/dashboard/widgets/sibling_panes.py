@@ -11,19 +11,18 @@ from msgspec.structs import replace
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
-from kvctl.analysis.keys.write_clock import format_clock
-from kvctl.dashboard.model.sibling_clocks import (
+from kvctl.analysis.keys.version_clocks import (
     OMITTED,
     OWN,
     SEEN,
     SHARED,
     UNSEEN,
-    SharedParts,
     common_ancestor,
-    find_shared_parts,
     key_clock,
     sibling_clock,
 )
+from kvctl.analysis.keys.write_clock import format_clock
+from kvctl.dashboard.model.sibling_clocks import SharedParts, find_shared_parts
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
@@ -51,8 +50,6 @@ BRIEF_WIDTH = 24
 DIFFERENT = f"bold {WARN}"
 OWN_WRITE_LABEL = " own write"
 """The label after the clock entry whose write no other sibling has seen."""
-EXCEPT_NOTE = "except = writes that it had not seen"
-"""The explanation of a clock with gaps, such as `{n1:2} except n1:1`."""
 _VALUE_ROWS_MIN = 2
 """The number of a value's lines that take precedence over its clock and origin in a short pane."""
 _NAME_WIDTH = 7
@@ -91,8 +88,6 @@ def sibling_lines(
     else:
         summary.truncate(width, overflow="ellipsis")
         headings.append(summary)
-    if (ancestor := common_ancestor(conflict)) and ancestor.unseen:
-        headings.append(Text(EXCEPT_NOTE, DIM))
     rows = max(1, height - len(headings))
     shared = find_shared_parts(conflict)
     values = [_value_lines(conflict.versions[index], column_width, shared) for index in indexes]

@@ -26,7 +26,7 @@ class StripPane(TextPane):
         """Draw the strip in at most `lines_max` lines."""
         width = last_size(self).width or self.app.size.width
         lines = strip_rows(context, strip, (width, lines_max - 1), with_neighbors=True)
-        legend = fallback_legend(context, strip, SHORT_LEGEND)
+        legend = fallback_legend(context, strip)
         self.show(*lines, legend, layout=len(lines) + 1 != self.size.height)
         if (title := f"table of replicas around range {strip.subject}") != self.border_title:
             self.border_title = title
@@ -66,7 +66,7 @@ def _styled(context: RenderContext, cell: StripCell) -> Text:
 
 
 def fallback_legend(
-    context: RenderContext, strip: RangeStrip, title: str, *, is_linearizable: bool = False
+    context: RenderContext, strip: RangeStrip, *, is_linearizable: bool = False
 ) -> Text:
     """List the fallback nodes, including those that the walk meets beyond the pane's edge."""
     view = context.view
@@ -81,8 +81,7 @@ def fallback_legend(
         caveat = "unused in strict mode"
     elif len(view.data_centers) > 1:
         caveat = "each for its own data center"
-    if caveat:
-        title = f"{SHORT_LEGEND} ({caveat})"
+    title = f"{SHORT_LEGEND} ({caveat})" if caveat else SHORT_LEGEND
     names = Text(" ").join(Text(name, name_color(context, name)) for name in strip.fallbacks)
     legend = Text.assemble((f"{title}: ", DIM), names)
     if skipped := sort_names(others.difference(strip.fallbacks)):

@@ -54,7 +54,7 @@ from kvctl.dashboard.widgets.repair_bar import (
     repair_line,
     repair_style,
 )
-from kvctl.dashboard.widgets.sibling_panes import EXCEPT_NOTE, summarize_value
+from kvctl.dashboard.widgets.sibling_panes import summarize_value
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 from kvctl.engine.repair_progress import RepairProgress
 from kvctl.text.node_names import format_names
@@ -212,8 +212,7 @@ class ConflictSummary(SummaryPane):
             if sum(len(item.versions) for item in (*listed, conflict)) > room:
                 break
             listed.append(conflict)
-        has_spare_line = sum(len(item.versions) for item in listed) < room
-        lines = _conflict_lines(context, listed, width, with_gaps=has_spare_line)
+        lines = _conflict_lines(context, listed, width)
         if len(lines) > room:
             noun = f"versions ({DIVERGED})" if listed[0].is_divergent else "siblings"
             more = Text(f"and {len(lines) - room + 1} more {noun}", DIM)
@@ -228,22 +227,15 @@ class ConflictSummary(SummaryPane):
         return lines
 
 
-def _conflict_lines(
-    context: RenderContext, conflicts: list[KeyConflict], width: int, *, with_gaps: bool
-) -> list[Text]:
-    """Return a line for each sibling, with the key in front of the first.
-
-    A clock with gaps needs one more line to explain it, and is shown only if `with_gaps` is set.
-    """
-    rows, shows_gaps = [], False
+def _conflict_lines(context: RenderContext, conflicts: list[KeyConflict], width: int) -> list[Text]:
+    """Return a line for each sibling, with the key in front of the first."""
+    rows = []
     for conflict in conflicts:
         key, written_ms = _clip(conflict.key, width // 3), last_written_ms(conflict)
         age = format_onset(Onset(written_ms) if written_ms else None, context.now_ms)
         labels = [key, f"({DIVERGED})"] if conflict.is_divergent else [key]
         for label, version in zip(chain(labels, repeat("")), conflict.versions, strict=False):
-            shown = _fitting_clock(version, width // 2, with_gaps=with_gaps)
-            shows_gaps |= bool(shown and shown.unseen)
-            clock = _version_text(context, version, shown)
+            clock = _version_text(context, version, _fitting_clock(version, width // 2))
             value = Text(summarize_value(version))
             if version.holders:
                 value.append(f"  on {format_names(version.holders)}", DIM)
@@ -257,18 +249,13 @@ def _conflict_lines(
         ages = [(f"{age:>4}  ", DIM)] if width >= AGES_WIDTH_MIN else []
         name = (fit_to_width(key, key_width), f"bold {WARN}")
         lines.append(Text.assemble(*ages, name, "  ", clock, "  ", value))
-    if shows_gaps:
-        lines.append(Text(EXCEPT_NOTE, DIM))
     return lines
 
 
-def _fitting_clock(
-    version: SiblingVersion, width: int, *, with_gaps: bool = False
-) -> WriteClock | None:
+def _fitting_clock(version: SiblingVersion, width: int) -> WriteClock | None:
     """Return the sibling's vector clock if it is known and fits in `width`."""
     clock = version.clock
-    fits = clock and (with_gaps or not clock.unseen) and len(format_clock(clock)) <= width
-    return clock if fits else None
+    return clock if clock and len(format_clock(clock)) <= width else None
 
 
 def _version_text(

@@ -86,11 +86,13 @@ def _fetch(connection: Connection, trace_id: object) -> tuple[int, list[Any]]:
 
 
 def explain_trace(result: GetResult) -> list[str]:
-    """Explain a read: its replicas, the events that the nodes traced, and its outcome."""
+    """Explain a read: its outcome, its replicas, and the events that the nodes traced."""
     if result.explanation is None:
         return ["The table does not exist, so no read was sent."]
     trace = msgspec.convert(result.explanation, QueryTraceDocument)
+    answer, *caveats = _explain_outcome(result, trace)
     lines = [
+        answer,
         f"The key is replicated on {join_with_and(trace.replicas)}.",
         f"{result.coordinator} coordinated the read at consistency level {trace.level}.",
     ]
@@ -112,7 +114,7 @@ def explain_trace(result: GetResult) -> list[str]:
         lines.append(f"  {event.node:<{width}}  {elapsed:>9}  {event.activity}")
     if any("Digest mismatch" in event.activity for event in trace.events):
         lines.append("The replicas disagreed, so the coordinator repaired those that it read.")
-    return [*lines, *_explain_outcome(result, trace)]
+    return [*lines, *caveats]
 
 
 def _explain_outcome(result: GetResult, trace: QueryTraceDocument) -> list[str]:

@@ -129,8 +129,6 @@ def test_a_key_is_not_found_until_it_has_a_value_to_delete(kvctl: Command) -> No
     kvctl("put", "ghost", "x")
     history = kvctl("why", "ghost", "-o", "table")
     assert "= x" in history.text and "may hold" not in history.text
-    topic = history.stderr.split("`")[1].split()[1:]
-    assert "writes" in kvctl(*topic).text and "skew" not in kvctl(*topic).text
     assert kvctl("del", "ghost", "-o", "table").stderr.startswith("deleted ghost")
 
 

@@ -6,10 +6,8 @@ from msgspec.structs import replace
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.cli.commands.ring import summarize_ring
 from kvctl.cli.render.exchanges import explain_exchanges, summarize_exchanges
-from kvctl.cli.render.explain import explain_siblings
 from kvctl.cli.render.hint_queues import explain_hints, summarize_hints
 from kvctl.cli.render.placement import explain_placement
-from kvctl.cli.render.siblings import describe_dot
 from kvctl.cli.render.suspicions import (
     Suspicion,
     describe_evidence,
@@ -184,10 +182,7 @@ def test_a_prediction_says_if_writes_with_a_context_need_fewer_replicas(
     assert ("W=1 is enough" in " ".join(describe_exclusions(linearizable, quorum))) == is_noted
 
 
-def test_dots_and_ring_shares_are_described() -> None:
-    assert describe_dot("n1:3") == (
-        "version n1:3 is named after its coordinator, n1, and that node's counter for the key"
-    )
+def test_ring_shares_are_described() -> None:
     owners = [OwnerDocument("n1", 20, 7, 0.41, 0.4), OwnerDocument("n2", 28, 9, 0.59, 0.6)]
     assert summarize_ring(RingDocument(4, "ab", 16, owners)) == (
         "Each node owns 41.00% to 59.00% of the data, at most 1.00 percentage points above its "
@@ -218,19 +213,6 @@ def test_hint_queues_with_one_cause_share_a_sentence_and_a_remedy() -> None:
     ]
     assert list(summarize_hints(queues[:1])) == ["2 hints for n4 are waiting: n1 cannot reach n4."]
     assert sum(line.startswith("Run ") for line in explain_hints(queues)) == 2
-
-
-def test_siblings_are_listed_with_the_why_and_resolve_commands() -> None:
-    *_, description, clock, more, resolve_hint, _ = explain_siblings(
-        {"my cart": ([("n1", 3), ("n2", 1), ("n3", 1)], {("n1", 3): None})}, 4
-    )
-    assert clock.startswith("  The clock of n1:3 is unknown")
-    assert more.startswith("4 other keys listed above")
-    assert (
-        "concurrent versions n1:3, n2:1 and n3:1" in description and "why 'my cart'" in description
-    )
-    assert "kvctl resolve KEY" in resolve_hint
-    assert list(explain_siblings({}, 0))[-1] == "No keys in this cluster have siblings."
 
 
 PAIR = ComparisonRow(

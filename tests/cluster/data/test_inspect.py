@@ -217,9 +217,11 @@ def test_a_wiped_node_and_its_renumbered_write_are_explained(
         assert [node for node, copy in document.nodes.items() if copy.rebuilding] == ["n2"]
         assert (document.verdict, document.nodes["n2"].versions[0].dot) == ("concurrent", ("n2", 2))
         assert "n2:2 is called n2:1 on n2" in run("inspect", "wiped").stderr
-        history, now = run("why", "wiped").text.split("\nnow")
-        assert "its disk was wiped" in history and "reported it as n2:1" in history
-        assert "2 concurrent versions" in now and "n2:2 is write n2:3" in now and "stale" not in now
+        text = run("why", "wiped").text
+        assert text.startswith("Key 'wiped' lost acknowledged write n2:2: ")
+        assert "It has 2 concurrent versions: " in text and "stale" not in text
+        assert "its disk was wiped" in text and "n2:2 is write n2:3" in text
+        assert "n2 had no record of its earlier writes, so it reported n2:1." in text
         assert "#" not in run("why", "wiped", "--diagram").text
     cluster.wait("converged")
     assert not any(copy.rebuilding for copy in cluster.inspect("wiped").nodes.values())
@@ -231,13 +233,19 @@ def test_each_sibling_is_shown_with_its_own_clock(run: Command) -> None:
     written = run("put", "textbook", "D2", "--via", "n1", "-w", "all", "-o", "json").document
     for value, via in (("D3", "n2"), ("D4", "n3")):
         run("put", "textbook", value, "--via", via, "-w", "all", "--context", written["context"])
-    conflict = (
-        "{n1:2, n2:1} conflicts with {n1:2, n3:1}: "
-        "only the first has n2:1, and only the second has n3:1."
-    )
-    history, now = run("why", "textbook").text.split("\nnow")
-    assert "{n1:2} precedes {n1:2, n3:1}, which adds n3:1." in history
-    assert conflict in now and conflict in run("conflicts", "textbook", "--explain").stderr
+    answer = [
+        "Key 'textbook' has 2 siblings: n3:1 had not seen n2:1, because the client's context "
+        "lacked it.",
+        *("n2:1 n3:1", "n1 2 ■■ 2 ■■", "n2 1 ◆ 0 ·", "n3 0 · 1 ◆"),
+    ]
+    for text in (run("why", "textbook").text, run("conflicts", "textbook", "--explain").stderr):
+        assert [" ".join(line.split()) for line in text.splitlines()[:5]] == answer
+        facts = ("had not seen", "{n1:2, n2:1}", "{n1:2, n3:1}")
+        assert [text.count(fact) for fact in facts] == [1, 1, 1]
+    elsewhere = run("conflicts", "other:", "--explain").stderr
+    assert elsewhere == "No keys with prefix 'other:' have siblings.\n"
+    topic = run("why", "textbook", "-o", "table").stderr.split("`")[1].split()[1:]
+    assert "writes" in run(*topic).text and "skew" not in run(*topic).text
     clocks = [
         {"dot": [node, 1], "version": [["n1", 2], [node, 1]], "unseen": []} for node in ("n2", "n3")
     ]
@@ -263,7 +271,7 @@ def test_a_write_that_only_a_wiped_node_had_is_reported_as_lost(
         with cluster.pause("n3"):
             assert "lost" not in run("why", "gone").text and not lost_in_timeline()
     cluster.wait("converged")
-    assert "The acknowledged write n1:1 is lost." in run("why", "gone").text
+    assert run("why", "gone").text.startswith("Key 'gone' lost acknowledged write n1:1: only n1 ")
     assert [write["lost"] for write in run("why", "gone", "-o", "json").document["writes"]] == [
         True
     ]

@@ -34,9 +34,9 @@ def run(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Command:
 @pytest.mark.parametrize(
     ("key", "facts"),
     [
-        ("lock", ["a majority, 2 of 3", "ballot", "--if-revision"]),
+        ("lock", ["a majority, 2 of 3", "ballot", "returned revision"]),
         ("lock:missing", ["its revision is 0"]),
-        ("hits", ["subtotal of n1: 7", "subtotal of n2: -2", "7 - 2 = 5"]),
+        ("hits", ["subtotal of n1: 7", "subtotal of n2: -2", "a counter with total 5"]),
         ("tags", ["red (dot n3:2)"]),
     ],
 )
@@ -52,9 +52,9 @@ def test_a_read_is_explained_in_the_terms_of_its_key(
 def test_why_describes_revisions_and_updates(run: Command) -> None:
     first, second = run("why", "lock", "-o", "json").document["writes"]
     assert (second["how"], second["replaced"]) == ("paxos", [first["dot"]])
-    assert b"The key has revision %d: bob" % second["dot"][1] in run("why", "lock").stdout
-    assert b"7 - 2 = 5" in run("why", "hits").stdout
-    assert b"update n3:3, which removed elements" in run("why", "tags").stdout
+    assert b"has revision %d = bob" % second["dot"][1] in run("why", "lock").stdout
+    assert b"a counter with total 5" in run("why", "hits").stdout
+    assert b"n3 removed from the set as n3:3" in run("why", "tags").stdout
 
 
 def test_events_name_the_update_and_the_revision(run: Command) -> None:

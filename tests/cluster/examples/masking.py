@@ -35,9 +35,7 @@ _IN_TEXT = (
     rf"\b(?:stored|deleted|resolved) \S+ on ({_NODES}) \(coordinator",
     rf", clock ({_DOT}(?: {_DOT})*)\)",
     r"\{(n#:#(?: n#:#)*)\}",  # a CLOCK column, whose numbers are already masked
-    rf"\b({_NODE} coordinated write {_DOT})",
-    rf"\b(?:Write|one version:) ({_DOT})",
-    rf"\b({_NODES}) acknowledged the write",
+    rf"\backed by ({_NODES})\.",
     rf"\b{_CLOCK_TIME} ({_NODE}) key_written",
     # Times and durations.
     r"\b(\d{4}-\d\d-\d\d)\b",

@@ -9,7 +9,7 @@ PUT = "stored user:1 on n1, n2 (coordinator n1, clock n1:1)"
 PUT_JSON = '{"context":"AQ-_","version":[["n1",1]],"siblings":1,"coordinator":"n1","acked":["n1"]}'
 EVENT = '09:07:19.917  n1  key_written  key=user:1 dot=["n1",1] siblings=1 acked=["n1","n3"]'
 EVENT_JSON = '{"at":1798103239917,"node":"n2","generation":2,"seq":7,"clock":{"n2":7}}'
-WHY = "n2 coordinated write n2:2.\nWrite n2:2 replaced n1:1.\nn2 and n3 acknowledged the write."
+WHY = "n2 wrote n2:2 {n1:1, n2:2} over n1:1, acked by n2 and n3."
 STATUS = """\
 NODE  STATE    PID  ENDPOINT         SHARE  KEYS  HINTS
 n1    up     12961  127.0.0.1:22453  33.3%     7      0
@@ -35,7 +35,6 @@ CHECK = "GUARANTEE  CHECKED  VIOLATIONS\ndurability  48  0\nsiblings  442  0"
         (EVENT, "n1", "n2"),
         (EVENT_JSON, "2", "3"),
         (EVENT_JSON, "7", "21"),
-        (WHY, "n2", "n3"),
         (WHY, "n2 and n3", "n1, n2 and n3"),
         (STATUS, "12961", "  977"),
         (STATUS, "22453", "31437"),
@@ -63,7 +62,7 @@ def test_a_value_that_varies_between_runs_may_differ(shown: str, old: str, new: 
         (PUT, "user:1", "user:2"),
         (PUT_JSON, '"siblings":1', '"siblings":2'),
         (EVENT, "siblings=1", "siblings=2"),
-        (WHY, "replaced n1:1", "replaced n1:2"),
+        (WHY, "over n1:1", "over n1:2"),
         (STATUS, "33.3%", "25.0%"),
         (STATUS, "n2", "n3"),
         (STATUS, "12961", "-"),

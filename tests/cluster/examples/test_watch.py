@@ -170,15 +170,14 @@ def test_why_reports_siblings_and_the_tombstone_of_a_deleted_key(
     for value in ("milk", "bread"):
         assert command("put", "biography", value, "--blind").code == 0
     history = command("why", "biography").text
-    assert "both are kept as siblings" in history
-    assert "\nnow           The key has 2 siblings: " in history
+    assert history.startswith("Key 'biography' has 2 siblings: ") and "a blind write" in history
     assert command("del", "biography").code == 0
-    assert "now           The key was deleted; " in command("why", "biography").text
+    assert "Key 'biography' was deleted by " in command("why", "biography").text
     assert command("why", "never-written").code == 1
     assert command("put", "visit", "brief", "--ttl", "100ms").code == 0
     wait_until(lambda: command("get", "visit").code == 1)
     history = command("why", "visit").text
-    assert "now           The newest data that was found has expired." in history
+    assert "Key 'visit' has expired." in history
 
 
 @pytest.mark.sample(every=6, ci="all")

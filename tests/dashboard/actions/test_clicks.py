@@ -82,8 +82,7 @@ def test_a_sibling_is_chosen_and_kept_with_clicks_and_a_gap_in_its_clock_is_expl
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.look_up()
-        assert "{n1:2} except n1:1" in dashboard.text
-        assert "except = writes that it had not seen" in dashboard.text
+        assert "{n1:2} (n1:1 unseen)" in dashboard.text
         await dashboard.press("3")
         await dashboard.look_up()
         await dashboard.click("│bread")
@@ -91,7 +90,7 @@ def test_a_sibling_is_chosen_and_kept_with_clicks_and_a_gap_in_its_clock_is_expl
         await dashboard.until(lambda: "keep  n1:2  bread" in dashboard.text)
 
     conflicts = node_response("n1", NOW_MS, conflicts=1, conflicts_of={"n1,n2,n3": 1})
-    run_dashboard(scenario, *all_up(), conflicts, reader=reader)
+    run_dashboard(scenario, *all_up(), conflicts, reader=reader, size=(160, 40))
 
 
 def test_stored_data_cannot_pose_as_advice() -> None:

@@ -19,7 +19,6 @@ from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.feeds import live, polling_rate
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.ring_pane import RingPane
-from kvctl.dashboard.widgets.sibling_panes import EXCEPT_NOTE
 from kvctl.dashboard.widgets.summary_panes import ConflictSummary, HintSummary, RepairSummary
 from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig
@@ -81,7 +80,7 @@ def present_lines(widget: Any) -> list[str]:
     """Return a pane's lines without ages, bars, explanations and past or stale entries."""
     text = str(widget.render()) if widget.display else ""
     lines = re.sub(r".*\n.*\nwaiting: it is not responding", "", text).splitlines()
-    omitted = (" ago", " stale", EXCEPT_NOTE, getattr(widget, "ABOUT", "\n"))
+    omitted = (" ago", " stale", getattr(widget, "ABOUT", "\n"))
     kept = [line for line in lines if not any(part in line for part in omitted)]
     words = (re.sub(r"[<>≥]?\b\d+(\.\d+)?[smh]\b\+?|━", "", line).split() for line in kept)
     return [" ".join(line) for line in words if line]

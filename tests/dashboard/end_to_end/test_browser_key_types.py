@@ -39,7 +39,7 @@ def test_editing_a_counter_keeps_concurrent_increments(cluster: Cluster, client:
 
     async def scenario(dashboard: Dashboard) -> None:
         await press_until(dashboard, "b slash h enter", "counter")
-        await press_until(dashboard, "enter", "7 - 2 = 5")
+        await press_until(dashboard, "enter", "counter, total 5")
         assert "subtotal of n2: -2" in dashboard.text
         await press_until(dashboard, "e", "Edit the value of hits")
         await press_until(dashboard, "x ctrl+s", "must be an integer")

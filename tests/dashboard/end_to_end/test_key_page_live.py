@@ -28,7 +28,7 @@ def test_the_key_browser_opens_the_page_which_follows_a_hint(
         await press_until(dashboard, "b", "bread")
         assert "I inspect" in dashboard.text
         await press_until(dashboard, "I", "falls in range")
-        await look_up_until(dashboard, lambda text: "coordinated write" in text)
+        await look_up_until(dashboard, lambda text: ", acked by" in text)
         assert "hint for n3" in dashboard.text and "(no copy)" in dashboard.text
         cluster.start("n3")
         await look_up_until(

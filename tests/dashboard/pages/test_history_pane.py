@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from kvctl.dashboard.key_reports import KeyHistory
+from kvctl.analysis.keys.key_log import KeyHistory
 from kvctl.dashboard.widgets.history_pane import ENTRIES_MAX, HistoryPane
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,

@@ -7,9 +7,10 @@ import pytest
 from textual.events import MouseMove
 
 from kvctl.analysis.cluster_view.observation import ConflictScan
+from kvctl.analysis.keys.key_log import KeyHistory
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.feeds.base import FeedKind
-from kvctl.dashboard.key_reports import KeyHistory, KeyReport
+from kvctl.dashboard.key_reports import KeyReport
 from kvctl.dashboard.pages import key as key_page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
@@ -231,7 +232,7 @@ def test_the_lab_shows_a_write_spreading_beside_its_diagram_and_takes_no_step() 
         await lab.look_up()
         assert len(re.findall(r"\[red\]x +up to date", lab.text)) == 3 and "▷" not in lab.text
         await lab.press("v")
-        assert "n1 coordinated write n1:1" in lab.text
+        assert "n1 wrote n1:1" in lab.text
         await lab.press("left")
         await lab.look_up()
         assert lab.text.count("lacks n1:1") == 1

@@ -3,7 +3,7 @@
 import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, Observation, SiblingVersion
-from kvctl.dashboard.key_reports import KeyHistory
+from kvctl.analysis.keys.key_log import KeyHistory
 from kvctl.dashboard.node_queries import LogLine
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.tui.app import LabApp

@@ -252,8 +252,8 @@ def test_a_node_that_rejects_a_request_at_once_is_not_called_slow_or_down() -> N
     increment = cluster.explain("increment", lambda client: client.increment(KEY, via=fallbacks[0]))
     assert "cannot reach any replica" in increment.evidence.outcome.message
     assert increment.lines == [
-        "No node reported that it coordinated the increment.",
         "The increment was not applied.",
+        "No node reported that it coordinated the increment.",
     ]
 
 

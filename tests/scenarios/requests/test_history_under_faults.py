@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.keys.key_history import describe_write, history_entries, trace_history
-from kvctl.cli.render.siblings import describe_dot
+from kvctl.analysis.keys.history_text import describe_write, history_entries
+from kvctl.analysis.keys.key_history import trace_history
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl_node.errors import FailureKind
@@ -29,17 +29,14 @@ def test_writes_that_missed_each_other_are_not_said_to_have_overlapped() -> None
     cluster.put("n1", "k", "one")
     cluster.run_for(0.5)
     cluster.put("n2", "k", "two")
-    assert "or the replicas that n2 read did not have n1:1." in last_write(cluster)
+    assert "or n2 read stale replicas." in last_write(cluster)
 
 
 def test_a_write_that_lacked_only_its_read_quorum_is_not_said_to_lack_acks() -> None:
     cluster = SimulatedCluster(3, r=3, w=1)
     cluster.pause("n3")
     assert failure_kind(cluster.put("n1", "k", "v")) == FailureKind.INDETERMINATE
-    assert last_write(cluster).splitlines()[-2:] == [
-        "n1 and n2 acknowledged the write.",
-        "n1 could not confirm the write, and replied that the outcome is unknown.",
-    ]
+    assert last_write(cluster).endswith("acked by n1 and n2; the client got an unknown outcome.")
 
 
 def test_a_fallback_that_read_a_quorum_is_not_said_to_have_missed_it() -> None:
@@ -50,7 +47,7 @@ def test_a_fallback_that_read_a_quorum_is_not_said_to_have_missed_it() -> None:
     cluster.put("n3", key, "one")
     cluster.put("n4", key, "two", w=3)
     text = last_write(cluster, key)
-    assert "n4 could not reach n3 at the time." in text
+    assert "n4 could not reach n3." in text
     assert "enough primary replicas" not in text
 
 
@@ -61,10 +58,7 @@ def test_an_expired_version_is_not_said_to_remain_as_a_sibling() -> None:
     cluster.run_for(1)
     cluster.put("n1", "k", "two", kind=PutKind.BLIND)
     assert values(cluster.get("n1", "k")) == ["two"]
-    assert "unless a version has expired or is lost." in last_write(cluster)
-    cluster.put("n1", "live", "one")
-    cluster.put("n1", "live", "two", kind=PutKind.BLIND)
-    assert "so both are kept as siblings.\n" in last_write(cluster, "live")
+    assert "had not seen n1:1" in last_write(cluster) and "sibling" not in last_write(cluster)
 
 
 def test_a_context_is_not_called_stale_because_its_write_finished_last() -> None:
@@ -79,7 +73,7 @@ def test_a_context_is_not_called_stale_because_its_write_finished_last() -> None
     cluster.await_reply(slow.id)
     events = [replace(event, at_ms=index) for index, event in enumerate(key_events(cluster, "k"))]
     text = describe_write(trace_history(events)[-1])
-    assert "The causal context that the client sent did not cover n2:1." in text
+    assert "had not seen n2:1, because the client's context lacked it." in text
 
 
 def test_a_write_is_listed_after_the_one_it_replaced_although_its_clock_is_behind() -> None:
@@ -89,9 +83,9 @@ def test_a_write_is_listed_after_the_one_it_replaced_although_its_clock_is_behin
     clock_ms = {"n1": 9000, "n2": 1000, "n3": 9000}
     events = [replace(event, at_ms=clock_ms[event.node]) for event in key_events(cluster, "k")]
     entries = history_entries(sorted(events, key=lambda event: event.at_ms))
-    assert [(at_ms, text.splitlines()[0]) for at_ms, text in entries] == [
-        (9000, "n1 coordinated write n1:1."),
-        (1000, "n2 coordinated write n2:1."),
+    assert [(at_ms, text.partition(" {")[0]) for at_ms, text in entries] == [
+        (9000, "n1 wrote n1:1"),
+        (1000, "n2 wrote n2:1"),
     ]
 
 
@@ -102,7 +96,7 @@ def test_a_counter_is_not_called_a_number_of_writes() -> None:
     cluster.put("n1", "k", "one", kind=PutKind.BLIND)
     cluster.put("n2", "k", "two")
     assert trace_history(key_events(cluster, "k"))[-1].write.dot == ("n2", 2)
-    assert "2nd write" not in describe_dot("n2:2")
+    assert last_write(cluster).startswith("n2 wrote n2:2 ")
 
 
 @pytest.mark.parametrize("kind", [PutKind.OVERWRITE, PutKind.BLIND])
@@ -113,4 +107,4 @@ def test_a_retried_write_is_listed_once(kind: PutKind) -> None:
     events = key_events(cluster, "k")
     assert sum(event.kind == "key_written" for event in events) == 2
     (effect,) = trace_history(events)
-    assert "Write n1:1 had not seen any earlier version." in describe_write(effect)
+    assert describe_write(effect).startswith("n1 wrote n1:1 {n1:1}, acked by ")

@@ -1,6 +1,7 @@
 """Tests for the events that nodes emit about a key, from its first write to hint delivery."""
 
-from kvctl.analysis.keys.key_history import describe_write, extract_writes, trace_effects
+from kvctl.analysis.keys.history_text import describe_write
+from kvctl.analysis.keys.key_history import extract_writes, trace_effects
 from kvctl.analysis.keys.key_log import mentions_key
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
@@ -43,7 +44,7 @@ def test_events_explain_siblings_from_blind_writes() -> None:
     first, second, last = trace_effects(extract_writes(key_events(cluster, "k")))
     assert not first.siblings and second.siblings == (first.write,)
     assert last.replaced == (first.write, second.write)
-    assert "both are kept as siblings" in describe_write(second)
+    assert "had not seen" in describe_write(second)
     assert "siblings_settled" in {event.kind for event in key_events(cluster, "k")}
 
 
@@ -55,7 +56,7 @@ def test_events_explain_siblings_from_network_partition() -> None:
     cluster.put("n1", key, "here")
     cluster.put("n3", key, "there")
     _, second = trace_effects(extract_writes(key_events(cluster, key)))
-    assert "kept as siblings" in describe_write(second)
+    assert "n3:1 had not seen n1:1" in describe_write(second)
     assert "n3 could not reach n1 or n2" in describe_write(second)
 
 
@@ -67,7 +68,7 @@ def test_events_explain_fallback_that_could_not_read_primaries() -> None:
     cluster.put("n2", key, "one")
     cluster.put("n4", key, "two")
     _, second = trace_effects(extract_writes(key_events(cluster, key)))
-    reason = "n4 could not reach n2 or n3 at the time."
+    reason = "n4 could not reach n2 or n3."
     assert reason in describe_write(second)
 
 
@@ -106,5 +107,5 @@ def test_indeterminate_write_appears_in_key_history() -> None:
     assert failure_kind(cluster.put("n1", "k", "two", w=2)) == FailureKind.INDETERMINATE
     first, second = trace_effects(extract_writes(key_events(cluster, "k")))
     assert second.replaced == (first.write,)
-    assert "outcome is unknown" in describe_write(second)
-    assert "outcome is unknown" not in describe_write(first)
+    assert "unknown outcome" in describe_write(second)
+    assert "unknown outcome" not in describe_write(first)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from kvctl.analysis.keys.key_history import describe_write, trace_history
+from kvctl.analysis.keys.history_text import describe_write
+from kvctl.analysis.keys.key_history import trace_history
 from kvctl.client.client import DEFAULT_TIMEOUT_S, prefer_first_replica
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.network import LinkQuality
@@ -82,7 +83,7 @@ def test_the_history_shows_both_attempts_as_one_write():
     cluster.client.delete(cluster.key)
     *_, first, retry, delete = trace_history(key_events(cluster, "k"))
     assert retry.earlier_attempts == (first.write,)
-    assert "count as one write" in describe_write(retry)
+    assert "the client's retry of" in describe_write(retry)
     assert (retry.siblings, delete.siblings) == ((), ())
 
 

@@ -11,10 +11,10 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import KeyConflict
+from kvctl.analysis.keys.history_text import describe_write
 from kvctl.analysis.keys.key_conflict import to_key_conflict
-from kvctl.analysis.keys.key_history import describe_write, parse_write, trace_history
-from kvctl.client.results import GetResult
-from kvctl.dashboard.model.sibling_clocks import (
+from kvctl.analysis.keys.key_history import parse_write, trace_history
+from kvctl.analysis.keys.version_clocks import (
     OWN,
     SEEN,
     SHARED,
@@ -22,6 +22,7 @@ from kvctl.dashboard.model.sibling_clocks import (
     common_ancestor,
     sibling_clock,
 )
+from kvctl.client.results import GetResult
 from kvctl_node.causality.causal_context import Dot, fold_dot
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_context

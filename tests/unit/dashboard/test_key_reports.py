@@ -2,8 +2,8 @@
 
 from collections import defaultdict
 
-from kvctl.analysis.keys.key_log import KeyLog
-from kvctl.dashboard.key_reports import HistoryFollower, KeyHistory
+from kvctl.analysis.keys.key_log import KeyHistory, KeyLog
+from kvctl.dashboard.key_reports import HistoryFollower
 from tests.support.observed_cluster import ObservedCluster
 
 
@@ -50,12 +50,12 @@ class Logs:
 def test_each_read_gives_the_history_so_far() -> None:
     logs = Logs()
     follower = HistoryFollower("cart", logs)
-    assert not any(follower.read())
+    assert not any(follower.read(None))
     lengths = []
     for writes in (["n1 cart"], [], ["n2 other"], ["n2 cart", "n2 other", "n3 other"]):
         for write in writes:
             logs.put(*write.split())
-        history = follower.read()
+        history = follower.read(None)
         assert history == logs.expected("cart")
         lengths.append(len(history.entries))
     assert lengths == [1, 1, 1, 2]
@@ -68,9 +68,9 @@ def test_unrelated_events_do_not_rebuild_the_entries() -> None:
     logs = Logs()
     follower = HistoryFollower("cart", logs)
     logs.put("n1", "cart")
-    entries = follower.read().entries
+    entries = follower.read(None).entries
     logs.put("n1", "other")
-    assert follower.read().entries is entries
+    assert follower.read(None).entries is entries
 
 
 def test_a_damaged_line_is_skipped_and_reported_as_a_gap() -> None:
@@ -79,7 +79,7 @@ def test_a_damaged_line_is_skipped_and_reported_as_a_gap() -> None:
     logs.put("n1", "other")
     logs.on_disk["n1"].unread[-1] = b'{"at": 1, "no'
     logs.put("n1", "cart")
-    history = follower.read()
+    history = follower.read(None)
     assert history.entries == logs.expected("cart").entries
     [note] = history.notes
     assert "n1" in note

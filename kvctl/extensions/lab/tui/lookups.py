@@ -13,7 +13,7 @@ from kvctl.analysis.keys.key_log import KeyLog
 from kvctl.analysis.merkle.merkle_diff import TreeComparison, TreePosition
 from kvctl.analysis.merkle.merkle_lookup import fetch_comparison
 from kvctl.client.results import GetResult
-from kvctl.dashboard.key_reports import KeyHistory, KeyReport
+from kvctl.dashboard.key_reports import KeyReport
 from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.extensions.lab.steps.admin_client import LabAdminClient, read_copies
 from kvctl.extensions.lab.steps.session import Run
@@ -55,11 +55,11 @@ class LabLookups(Lookups):
         log = KeyLog(key)
         for event in self._run.cluster.node_events:
             log.add(event)
-        history = KeyHistory(log.entries(), log.notes())
         try:
-            return KeyReport(key, read_copies(self._run.cluster, key.encode()), history=history)
+            copies = read_copies(self._run.cluster, key.encode())
         except StoreError as error:
-            return KeyReport(key, problem=error.message, history=history)
+            return KeyReport(key, problem=error.message, history=log.history(None))
+        return KeyReport(key, copies, history=log.history(copies))
 
     def hinted_keys(self, holder: str, target: str) -> HintedKeys:
         """Return the first keys in the queue that `holder` has for `target`."""

@@ -148,7 +148,7 @@ def test_the_verdict_does_not_vouch_for_a_replica_that_was_not_read() -> None:
 def test_a_clock_omits_the_writes_from_before_a_lost_disk() -> None:
     before = write("n2#1", b"b", write("n1#1", b"a"))
     copies = compare(holds(before), holds(write("n2#2", b"c")), Reading("paused", problem="paused"))
-    assert [row.clock for row in rows(copies)] == ["{n1:1 n2:1}", "{n2:2} except n2:1", "-"]
+    assert [row.clock for row in rows(copies)] == ["{n1:1 n2:1}", "{n2:2} (n2:1 unseen)", "-"]
     assert [copy.clock for copy in copies.document.nodes.values()][1:] == [(("n2", 2),), None]
 
 

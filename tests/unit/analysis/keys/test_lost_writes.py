@@ -151,8 +151,8 @@ def test_a_search_reads_only_the_latest_keys(excess: int) -> None:
 
 def test_several_lost_writes_share_a_description() -> None:
     writes = extract_writes([write(), write(20, 2, acked=["n2", "n1"])])
-    first, _, last = describe_loss(writes)
-    assert first == "2 acknowledged writes are lost: n1:1, n1:2." and "n1 and n2" in last
+    text = describe_loss(writes)
+    assert text.startswith("lost 2 acknowledged writes (n1:1, n1:2): only n1 and n2 had acked")
 
 
 def test_the_logged_writes_of_a_key_begin_after_its_reaped_tombstone() -> None:

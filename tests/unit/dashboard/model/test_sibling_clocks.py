@@ -7,13 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.keys.version_clocks import common_ancestor, sibling_clock
 from kvctl.analysis.keys.write_clock import WriteClock, format_clock
-from kvctl.dashboard.model.sibling_clocks import (
-    common_ancestor,
-    find_shared_parts,
-    merge_lines,
-    sibling_clock,
-)
+from kvctl.dashboard.model.sibling_clocks import find_shared_parts, merge_lines
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, all_up, view_after
 
 
@@ -30,7 +26,7 @@ def test_clock_bars_show_gaps_and_only_the_end_of_a_long_history() -> None:
     )
     siblings = KeyConflict("cart", (("n1", 500),), versions)
     assert [sibling_clock(siblings, index, 6)[0].bar for index in (0, 1)] == ["<##+@.", "<##..@"]
-    assert format_clock(gap) == "{n1:500} except n1:498..499"
+    assert format_clock(gap) == "{n1:500} (n1:498..499 unseen)"
 
 
 def test_nothing_is_claimed_about_a_sibling_whose_clock_is_unknown() -> None:
