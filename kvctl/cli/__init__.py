@@ -1,4 +1,4 @@
-"""The command-line interface, a thin layer over `kvctl.engine`.
+"""The command-line interface: argument parsing, help, the commands and their output.
 
 `kvctl get user:1` runs as follows:
 
@@ -8,8 +8,7 @@
    `global_options`. Typer extracts the options (`typer_adapter`), and `parameters` converts the
    strings to the annotated types.
 3. `execution` checks that the cluster's engine has the capability that the command needs, and calls
-   the function (in `commands.get`). That has no logic of its own: it gets a client from its
-   `context`, and calls it.
+   the function (in `commands.get`). It gets a client from its `context`, and calls it.
 4. `kvctl.terminal` prints the result as a table, plain rows or JSON. The result object produces its
    own JSON (`kvctl.client.results`), whose types are defined in `kvctl.schemas`.
 5. `error_handler` turns any exception into a message, a hint and an exit code. If the cluster was
@@ -38,6 +37,7 @@ Other modules:
 * `suggestions` and `equivalents`: the fixed hints for other tools' commands and common mistakes.
 * `log_reader`: the merged log files behind `logs` and `events`.
 * `watch`: the stream of changes behind `kvctl watch`.
+* `settings`: the parts of `kvctl config`.
 * `render`: human-readable output that several commands share.
 * `request_explanation`: the `--explain` output of reads and writes.
 """

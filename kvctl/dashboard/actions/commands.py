@@ -232,7 +232,7 @@ def _wipe(view: ClusterView, line: CommandLine) -> Action:
 
 
 def _config(view: ClusterView, line: CommandLine) -> Action:
-    from kvctl.cli.commands.config import parse_changes  # noqa: PLC0415 - fast startup
+    from kvctl.cli.settings.names import parse_changes  # noqa: PLC0415 - fast startup
 
     changes: dict[str, Any] = {}
     for setting, value in parse_changes(line.values["settings"]).items():
