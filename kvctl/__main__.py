@@ -47,7 +47,7 @@ def main() -> None:
         # Imported objects are never freed, so exclude them from garbage collection.
         gc.freeze()
         gc.enable()
-        code = run()
+        code = run(owns_process=True)
         gc.freeze()  # skip the full collection at interpreter exit
     except KeyboardInterrupt:  # Ctrl-C during the imports
         code = INTERRUPTED

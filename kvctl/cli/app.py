@@ -15,9 +15,16 @@ from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command, extract_options, group_parameters, wants_json
 from kvctl.cli.registration import load_commands
-from kvctl.cli.registry import ALIASES, COMMANDS, IMPLIED_SUBCOMMANDS, SUBCOMMAND_ALIASES
+from kvctl.cli.registry import (
+    ALIASES,
+    BRIEF_COMMANDS,
+    COMMANDS,
+    IMPLIED_SUBCOMMANDS,
+    SUBCOMMAND_ALIASES,
+)
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
+from kvctl.processes.lazy_imports import defer_imports, finish_imports
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import ReaderGoneError, print_error_lines
 from kvctl.text.dashes import find_substituted_dash
@@ -38,17 +45,23 @@ class UnknownCommandError(InvalidRequestError):
         self.path = path
 
 
-def main(arguments: Sequence[str] | None = None, *, engine: Engine | None = None) -> int:
+def main(
+    arguments: Sequence[str] | None = None,
+    *,
+    engine: Engine | None = None,
+    owns_process: bool = False,
+) -> int:
     """Run a command line (by default `sys.argv`) and return its exit code.
 
-    If `engine` is given, the command runs on it instead of on the selected cluster.
+    If `engine` is given, the command runs on it instead of on the selected cluster. Pass
+    `owns_process` if the process exits with the command, which may then defer its imports.
     """
     words = list(sys.argv[1:] if arguments is None else arguments)
     if COMPLETION_VARIABLE in os.environ:
         words = ["completion", "offer"]
     given: RawValues = {}
     try:
-        return int(_run(words, given, engine) or ExitCode.DONE)
+        return int(_run(words, given, engine, owns_process) or ExitCode.DONE)
     except Terminated as stop:
         # A supervisor expects the process to die of the signal. The kernel ignores that signal for
         # PID 1, as in a container, which then exits with the code that a shell would report.
@@ -69,14 +82,18 @@ def main(arguments: Sequence[str] | None = None, *, engine: Engine | None = None
         )
 
 
-def _run(words: list[str], given: RawValues, engine: Engine | None) -> ExitCode | None:
-    command, rest = find_command(words, given)
+def _run(
+    words: list[str], given: RawValues, engine: Engine | None, owns_process: bool
+) -> ExitCode | None:
+    command, rest = find_command(words, given, may_defer_imports=owns_process)
     rest = command.parse_options(rest, given) if isinstance(command, Command) else rest
     if "version" in given:
         Output(None).line(f"kvctl {VERSION}")
     elif "help" in given:
         Output(None).content(_help(command).encode())
     elif isinstance(command, Command):
+        if given.keys() & COMMANDS[command.path.split()[0]].endless_with:
+            finish_imports()
         with suggesting_target(command, rest, given):
             return run_command(command, rest, given, engine)
     else:
@@ -97,7 +114,9 @@ def _first_screen() -> str:
     return FIRST_SCREEN
 
 
-def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str, list[str]]:
+def find_command(
+    words: Sequence[str], given: RawValues, *, may_defer_imports: bool = False
+) -> tuple[Command | str, list[str]]:
     """Return the command that `words` names, and the arguments that follow the name.
 
     If `words` names only a command group, return the group's name instead of a command. The
@@ -112,6 +131,8 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
     if name not in COMMANDS:
         raise _unknown_command("", name, rest)
     entry = COMMANDS[name]
+    if may_defer_imports and name in BRIEF_COMMANDS:
+        defer_imports()
     commands = load_commands(entry.module)
     if not entry.is_group:
         return commands[name], rest

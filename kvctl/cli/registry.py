@@ -205,11 +205,11 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "kvctl.cli.commands.faults", "Simulate a full or slow disk on nodes.", step_kind="fault"
         ),
         "faults": CommandEntry(
-            "kvctl.cli.commands.faults",
+            "kvctl.cli.commands.heal",
             "List active faults and how many messages each affected.",
             is_harmless=True,
         ),
-        "heal": CommandEntry("kvctl.cli.commands.faults", "Remove one or all injected faults."),
+        "heal": CommandEntry("kvctl.cli.commands.heal", "Remove one or all injected faults."),
         "reset": CommandEntry(
             "kvctl.cli.commands.reset",
             "Heal all faults and start all nodes; --purge erases the data.",
@@ -402,6 +402,13 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
 }
 """The command entries, grouped by their heading in `kvctl --help`, everyday ones first."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+BRIEF_COMMANDS = frozenset(
+    {"status", "ls", "wait", "conflicts", "hints"}
+    | {"where", "inspect", "why", "ring", "gossip", "timeline"}
+    | {"kill", "start", "stop", "pause", "resume"}
+    | {"partition", "isolate", "link", "clock", "disk", "faults", "heal"}
+)
+"""The commands that usually exit within seconds, and use little of what their modules import."""
 ALIASES: dict[str, tuple[str, ...]] = {
     "delete": ("del",),
     "health": ("status", "--check"),

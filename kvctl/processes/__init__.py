@@ -14,5 +14,6 @@
 * `operator_log`: the file of the cluster's own log.
 * `client_load`: the log of what kvctl's own load generators saw.
 * `signal_deferral`: postpones signals until a critical section ends.
+* `lazy_imports`: defers the imports of a command that exits within seconds.
 * `polling`: the loop that waits for a condition.
 """

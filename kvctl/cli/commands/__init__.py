@@ -5,7 +5,8 @@ A command or command group is in the module of the same name, except that `del` 
 its name starts with. Three families of similar commands share a module each:
 
 * Nodes (`lifecycle`): `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe`.
-* Faults (`faults`): `partition`, `isolate`, `link`, `clock`, `disk`, `faults` and `heal`.
+* Faults (`faults`): `partition`, `isolate`, `link`, `clock` and `disk`. The command `faults` is in
+  `heal`.
 * Storage (`storage`): `flush`, `compact` and `salvage`.
 
 `dashboard`, `demo`, `run`, `lab` and `check` are in the `cli` module of the package that implements

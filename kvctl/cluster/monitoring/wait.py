@@ -30,6 +30,7 @@ from kvctl.engine.repair_progress import RepairProgress, node_progress, show_slo
 from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import WaitTimeoutError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.lazy_imports import finish_imports
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl_node.advice import Advice, Hint
@@ -50,6 +51,7 @@ _MORE_TIME = Advice(
     "increase --timeout, or check {} and {} for the cause", ("status",), ("faults",)
 )
 _REQUEST_TIMEOUT_S = 0.5
+_LONG_WAIT_S = 2.0
 _POLL_INTERVAL_S = 0.05
 _STREAMING_POLL_INTERVAL_S = 0.2
 """The interval that a wait for a rebuild or a join grows to, because each round delays clients."""
@@ -108,6 +110,8 @@ def wait_for(
                             f"{timeout_clause(directory) if is_recovery else ''}",
                             hint=missing.hint,
                         )
+                if age_s >= _LONG_WAIT_S:
+                    finish_imports()
                 time.sleep(poll_interval_s(pause_s, len(config.nodes)))
                 newest = directory.load()
                 if newest.nodes != config.nodes:

@@ -59,7 +59,7 @@ def test_full_disk_on_stdout_is_reported_in_one_line() -> None:
 
 
 INTERRUPT_IN_EXEC = """
-def run():
+def run(**options):
     try:
         exec("raise KeyboardInterrupt")
     except KeyboardInterrupt:
@@ -69,7 +69,7 @@ INTERRUPT_IN_FINALIZER = """
 class Garbage:
     def __del__(self):
         signal.raise_signal(signal.SIGINT)
-def run():
+def run(**options):
     Garbage()
     time.sleep(30)
     return 0
@@ -106,7 +106,7 @@ from kvctl.errors import Terminated
 class Garbage:
     def __del__(self):
         signal.raise_signal(signal.SIGTERM)
-def run():
+def run(**options):
     try:
         with interrupt_on_termination():
             Garbage()
