@@ -261,7 +261,7 @@ _OPTION_NAMES = (
             "wipe -y",
             "wipe --yes",
         ],
-        "omit it; kvctl asks for confirmation only if data may be lost",
+        "omit it; you are asked to confirm only if data may be lost",
     ),
     Equivalent(["get --all"], "run `kvctl scan` to list all keys"),
     Equivalent(

@@ -187,8 +187,8 @@ up --port x                 did you mean --base-port?
 up --size 3                 did you mean --nodes or --capacity?
 up --frob                   omit it, or use one of: --engine, ...; see `kvctl up --help`
 version --frob              omit it, or use a global option ...; see `kvctl version --help`
-node rm n1 -y               omit it; kvctl asks for confirmation only if data may be lost
-wipe n1 --yes               omit it; kvctl asks for confirmation only if data may be lost
+node rm n1 -y               omit it; you are asked to confirm only if data may be lost
+wipe n1 --yes               omit it; you are asked to confirm only if data may be lost
 node rm n1 -f               omit it, or use one of:...
 down -p                     omit it, or use one of:...
 kill n1 --frob              omit it, or use one of: --all, --for, --dry-run; see `kvctl kill --help`
