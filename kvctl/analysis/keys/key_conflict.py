@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.keys.key_history import Write, find_clock
-from kvctl.analysis.keys.version_clocks import VersionClocks
 from kvctl.client.results import GetResult
 from kvctl_node.causality.causal_context import highest_by_actor
 from kvctl_node.causality.context_token import decode_token, token_from_text
@@ -13,22 +12,13 @@ VALUE_CHARACTERS_MAX = 4096
 """The length at which values are truncated."""
 
 
-def find_version_clocks(
-    result: GetResult, writes: Sequence[Write], cluster_id: str
-) -> VersionClocks:
-    """Return the own clocks of a key's plain versions, given the key's logged writes."""
-    context = decode_token(token_from_text(result.context), cluster_id=cluster_id, key=result.key)
-    actors = highest_by_actor(context)
-    dots = [version.dot for version in result.siblings if version.type == "value"]
-    return {dot: find_clock(dot, writes, actors) for dot in dots}
-
-
 def to_key_conflict(result: GetResult, writes: Sequence[Write], cluster_id: str) -> KeyConflict:
     """Convert a read result to a `KeyConflict`, truncating long values.
 
     The siblings' own clocks come from `writes`, which are the key's logged writes.
     """
-    clocks = find_version_clocks(result, writes, cluster_id)
+    context = decode_token(token_from_text(result.context), cluster_id=cluster_id, key=result.key)
+    actors = highest_by_actor(context)
     key = result.key.decode("utf-8", "backslashreplace")
     versions, written_ms = [], result.written_ms
     for version in result.siblings:
@@ -42,7 +32,7 @@ def to_key_conflict(result: GetResult, writes: Sequence[Write], cluster_id: str)
         is_truncated = value is not None and len(value) > VALUE_CHARACTERS_MAX
         text = value[:VALUE_CHARACTERS_MAX] if is_truncated else value
         at_ms = written_ms.get(version.dot, 0)
-        seen = clocks.get(version.dot)
+        seen = find_clock(version.dot, writes, actors) if version.type == "value" else None
         versions.append(
             SiblingVersion(
                 version.dot, text, document["enc"], is_truncated, size, at_ms, seen, version.type

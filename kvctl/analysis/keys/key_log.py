@@ -80,14 +80,14 @@ class KeyLog:
 
     def entries(self) -> list[tuple[int, str]]:
         """Return the time and description of each step of the history, with one fact per line."""
-        others = [(event.at_ms, _describe_other(event)) for event in self._follow().selected]
+        others = [(event.at_ms, _describe_other(event)) for event in self._related()]
         return list(heapq.merge(history_entries(self.events), others, key=itemgetter(0)))
 
     def timeline(self) -> list[NodeEvent]:
         """Return the key's events, and the rebuilds of the nodes that held it."""
         rebuilds = [
             event
-            for event in self._follow().selected
+            for event in self._related()
             if isinstance(event, RebuildStarted | RebuildFinished)
         ]
         return list(heapq.merge(self.events, rebuilds, key=_by_time))
@@ -110,12 +110,10 @@ class KeyLog:
 
     def notes(self) -> list[str]:
         """Return a clause for each reason why the history can be incomplete."""
-        notes = list(self._gaps.describe())
-        if self._follow().may_lack_batches:
-            notes.append("some batches of hints, repairs or tombstones do not name all their keys")
-        return notes
+        return list(self._gaps.describe())
 
-    def _follow(self) -> _Whereabouts:
+    def _related(self) -> list[NodeEvent]:
+        """Return the events that belong in the history, although they do not name the key."""
         whereabouts = _Whereabouts()
         for event in heapq.merge(self.events, self._others, key=_by_time):
             if mentions_key(event, self._key):
@@ -124,7 +122,7 @@ class KeyLog:
                 whereabouts.on_rebuild(event)
             else:
                 whereabouts.on_batch(event)
-        return whereabouts
+        return whereabouts.selected
 
 
 class _Whereabouts:
@@ -133,7 +131,6 @@ class _Whereabouts:
     def __init__(self) -> None:
         self.selected: list[NodeEvent] = []
         """The events that belong in the history, although they do not name the key."""
-        self.may_lack_batches = False
         self._involved: set[str] = set()
         """The nodes that have held the key, or should have."""
         self._rebuilding: set[str] = set()
@@ -186,7 +183,6 @@ class _Whereabouts:
         """Follow a batch whose unnamed keys may include the key."""
         if event.node not in self._involved:
             return
-        self.may_lack_batches = True
         hint = (event.node, event.subject)
         if isinstance(event, HintDelivered) and hint in self._hints:
             if self._hints[hint] is None:

@@ -8,7 +8,7 @@ comes from the event log, and is unknown if its write was not logged:
     n4  ·            n4  ◆            common ancestor {n1:1}
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import reduce
 from typing import NamedTuple
 
@@ -21,9 +21,6 @@ SHARED, SEEN, OWN, UNSEEN, OMITTED = "#+@.<"
 """The characters of a clock bar: a write that every sibling had seen, any other write that this one
 had seen, its own write, a write that it had not seen, and the start of a history that is too long.
 """
-
-VersionClocks = Mapping[Dot, WriteClock | None]
-"""The clock of each version of a key, or None if it is unknown."""
 
 
 class ClockEntry(NamedTuple):
@@ -39,11 +36,6 @@ def common_ancestor(conflict: KeyConflict) -> WriteClock | None:
     """Return the writes that every sibling had seen, or None if a sibling's clock is unknown."""
     clocks = [version.clock for version in conflict.versions if version.clock is not None]
     return reduce(intersect, clocks) if len(clocks) == len(conflict.versions) else None
-
-
-def key_clock(conflict: KeyConflict) -> WriteClock:
-    """Return the key's stored clock, which merges those of all its siblings."""
-    return WriteClock(saw=dict(conflict.clock))
 
 
 def sibling_clock(conflict: KeyConflict, index: int, width: int) -> list[ClockEntry]:
@@ -74,7 +66,9 @@ def draw_clock_bar(last: Dot, width: int, mark: Callable[[Dot], str]) -> str:
     return OMITTED + line[1:] if first > 1 else line
 
 
-def clock_documents(clocks: VersionClocks) -> list[VersionClockDocument]:
+def clock_documents(conflict: KeyConflict) -> list[VersionClockDocument]:
+    """Return the own clocks of the plain versions. Those of a counter or a set have none."""
+    clocks = {item.dot: item.clock for item in conflict.versions if item.type == "value"}
     return [
         VersionClockDocument(dot, None, [])
         if clock is None

@@ -6,11 +6,12 @@ from contextlib import closing
 from functools import cached_property
 from typing import Any
 
+from kvctl.analysis.cluster_view.observation import KeyConflict
 from kvctl.analysis.keys.history_text import describe_conflict
-from kvctl.analysis.keys.key_conflict import find_version_clocks, to_key_conflict
+from kvctl.analysis.keys.key_conflict import to_key_conflict
 from kvctl.analysis.keys.key_history import parse_write
 from kvctl.analysis.keys.logged_writes import LoggedWrites
-from kvctl.analysis.keys.version_clocks import VersionClocks, clock_documents
+from kvctl.analysis.keys.version_clocks import clock_documents
 from kvctl.analysis.keys.write_clock import format_clock
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Explain, Limit, Prefix, Via
@@ -72,7 +73,7 @@ def conflicts(
             count += 1
             if count <= EXPLAINED_MAX:
                 first.append(result)
-            listing.add(result, logs.clocks(result) if explain and run.out.is_json else None)
+            listing.add(result, logs.conflict(result) if explain and run.out.is_json else None)
         scope = f"{'reachable ' if gaps else ''}keys"
         if prefix:
             scope += f" with prefix '{prefix.decode(errors='replace')}'"
@@ -103,9 +104,9 @@ class _Explainer:
     def _logged(self) -> LoggedWrites:
         return LoggedWrites(Events.of(self._run.engine).events())
 
-    def clocks(self, result: GetResult) -> VersionClocks:
+    def conflict(self, result: GetResult) -> KeyConflict:
         writes = list(map(parse_write, self._logged.of(result.text)))
-        return find_version_clocks(result, writes, self._run.engine.config.cluster_id)
+        return to_key_conflict(result, writes, self._run.engine.config.cluster_id)
 
     def cause(self, result: GetResult) -> str:
         state = f"Key '{abbreviate_key(result.key)}' has {len(result.siblings)} siblings"
@@ -115,15 +116,12 @@ class _Explainer:
 
     def details(self, first: Sequence[GetResult], count: int) -> Iterator[str]:
         """Yield the clocks of the `first` of `count` keys, and the causes if there are several."""
-        drawn = []
-        for result in first:
+        drawn = list(map(self.conflict, first))
+        for result, conflict in zip(first, drawn, strict=True):
             if count > 1:
                 yield self.cause(result)
-            writes = list(map(parse_write, self._logged.of(result.text)))
-            conflict = to_key_conflict(result, writes, self._run.engine.config.cluster_id)
             clocks = [format_clock(item.clock) if item.clock else "?" for item in conflict.versions]
             yield from draw_clocks(conflict, {"clock": clocks}, sys.stderr)
-            drawn.append(conflict)
         yield from draw_legend(drawn, sys.stderr)
         if count > len(first):
             yield "Run `kvctl why KEY` to explain any of the other keys."
@@ -138,7 +136,7 @@ class _ConflictListing:
         self._out = out
         self._rows: list[tuple[str, str, str]] = []
 
-    def add(self, result: GetResult, clocks: VersionClocks | None) -> None:
+    def add(self, result: GetResult, explained: KeyConflict | None) -> None:
         out, key, siblings = self._out, escape_line(result.key), result.siblings
         versions = [(format_dot(sibling.dot), format_sibling(out, sibling)) for sibling in siblings]
         if out.format is OutputFormat.TABLE:
@@ -150,8 +148,8 @@ class _ConflictListing:
             "key": result.text,
             "siblings": [sibling.to_json() for sibling in siblings],
         }
-        if clocks is not None:
-            document["clocks"] = clock_documents(clocks)
+        if explained is not None:
+            document["clocks"] = clock_documents(explained)
         out.item(document, "\t".join([key, *(f"{dot}={value}" for dot, value in versions)]))
 
     def close(self) -> None:

@@ -6,10 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Annotated, NamedTuple
 
+from kvctl.analysis.cluster_view.observation import KeyConflict
 from kvctl.analysis.diagrams.space_time import format_local_time, spans_days, timeline_text
 from kvctl.analysis.event_format import format_fields
 from kvctl.analysis.keys.copy_table import concurrent_dots, describe_comparison, describe_rebuild
-from kvctl.analysis.keys.key_conflict import find_version_clocks, to_key_conflict
+from kvctl.analysis.keys.key_conflict import to_key_conflict
 from kvctl.analysis.keys.key_history import (
     Write,
     WriteEffect,
@@ -63,8 +64,8 @@ class _State(NamedTuple):
     copies: KeyCopies
     merged: GetResult
     """What a read of every copy would return."""
-    writes: Sequence[Write]
-    """The logged writes since the key last started over, with their dots as logged."""
+    conflict: KeyConflict
+    """Its versions, with their own clocks."""
     lost: Sequence[Write]
 
 
@@ -105,10 +106,9 @@ def why(
     state = None if is_linearizable else _read_state(run, key, events, losses)
     history = log.history(state.copies if state else None)
     if run.out.is_json:
-        cluster_id, lost = config.cluster_id, state.lost if state else ()
-        clocks = find_version_clocks(state.merged, state.writes, cluster_id) if state else {}
+        clocks, lost = (clock_documents(state.conflict), state.lost) if state else ([], ())
         writes = [_write_document(entry, lost) for entry in effects]
-        run.out.json_line(StoryDocument(text, writes, clock_documents(clocks)))
+        run.out.json_line(StoryDocument(text, writes, clocks))
     else:
         answer, *details = (
             _describe_state(run, state, effects, history.cause)
@@ -148,7 +148,8 @@ def _read_state(
     visible = encode_object(without_expired(copies.merged, copies.now_ms))
     merged = GetResult(key, visible, cluster_id=cluster_id)
     lost = [item.write for item in losses.endangered(logged) if is_lost(item, copies)]
-    return _State(copies, merged, list(map(parse_write, logged)), lost)
+    conflict = to_key_conflict(merged, list(map(parse_write, logged)), cluster_id)
+    return _State(copies, merged, conflict, lost)
 
 
 def _write_document(entry: WriteEffect, lost: Sequence[Write]) -> WriteDocument:
@@ -194,10 +195,9 @@ def _describe_state(
     else:
         yield clause
     if len(result.siblings) > 1:
-        conflict = to_key_conflict(result, state.writes, run.engine.config.cluster_id)
         values = [format_sibling(run.out, sibling) for sibling in result.siblings]
-        yield from draw_clocks(conflict, {"value": values}, sys.stdout)
-        yield from draw_legend([conflict], sys.stdout)
+        yield from draw_clocks(state.conflict, {"value": values}, sys.stdout)
+        yield from draw_legend([state.conflict], sys.stdout)
     elif result.found and result.type != "value":
         yield from explain_parts(result.siblings[0])
     yield from _describe_renumbering(copies, history)
@@ -277,16 +277,12 @@ def _describe_last_resort(run: Invocation, key: bytes) -> Iterator[str]:
         yield f"A get fails although allow_stale is on: {error.message}"
         return
     if is_last_resort(result):
-        yield from _describe_stale_read(run, result)
-
-
-def _describe_stale_read(run: Invocation, result: GetResult) -> Iterator[str]:
-    values = ", ".join(format_sibling(run.out, sibling) for sibling in result.siblings)
-    yield f"A get has no read quorum: {describe_staleness(result)}."
-    yield (
-        f"With allow_stale on, it returns the possibly stale copy on "
-        f"{join_with_and(sort_names(result.replied))}: {values}"
-    )
+        values = ", ".join(format_sibling(run.out, sibling) for sibling in result.siblings)
+        yield f"A get has no read quorum: {describe_staleness(result)}."
+        yield (
+            f"With allow_stale on, it returns the possibly stale copy on "
+            f"{join_with_and(sort_names(result.replied))}: {values}"
+        )
 
 
 def _describe_linearizable(run: Invocation, key: bytes) -> str:

@@ -44,9 +44,8 @@ def draw_clocks(
         cells = [row[index] for row in footer.values()]
         columns.append([format_dot(version.dot), *(counters or ["?"] * len(nodes)), *cells])
     yield from _side_by_side(["", *nodes, *footer], columns, layout_width(stream))
-    if unknown := [
-        item.dot for item in conflict.versions if item.type == "value" and not item.clock
-    ]:
+    unknown = [item.dot for item in conflict.versions if item.type == "value" and not item.clock]
+    if unknown:
         yield f"  The event log has no clock for {' or '.join(map(format_dot, unknown))}."
 
 

@@ -15,7 +15,6 @@ from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
-from kvctl.analysis.keys.version_clocks import common_ancestor, key_clock
 from kvctl.analysis.keys.write_clock import format_clock
 from kvctl.analysis.merkle.merkle_diff import LevelDiff, Pair, TreeLevel, TreePosition
 from kvctl.cluster.config.explain import explain
@@ -26,7 +25,6 @@ from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import describe_outdated_nodes, format_names
 from kvctl.text.plural import pluralize
-from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl.text.write_waits import describe_waits
 from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
@@ -224,52 +222,20 @@ def explain_quorum(quorum: QuorumConfig) -> Explanation:
 
 VERSIONS_MAX = 3
 """The maximum number of siblings to describe individually."""
-KEY_WIDTH = 24
 
 
 def explain_siblings(conflict: KeyConflict) -> Explanation:
-    """Explain which writes each sibling has seen, and why none supersedes the others."""
-    return Explanation("How do I read a vector clock?", tuple(_describe_siblings(conflict)))
-
-
-def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
-    key, (node, count) = (
-        truncate_middle(stabilize_width(conflict.key), KEY_WIDTH),
-        conflict.versions[0].dot,
-    )
-    yield "A vector clock has a counter for each node that has coordinated a write to the key."
-    yield (
-        f"A version of {key} is identified by its coordinator and a counter, such as "
-        f"{node}:{count}."
-    )
-    yield (
-        f"The key's clock, {format_clock(key_clock(conflict))}, merges the clocks of all its "
-        "siblings."
-    )
-    dots = [format_dot(version.dot) for version in conflict.versions]
+    """Say which writes each sibling has seen, and then why none supersedes the others."""
+    dots, sentences = [format_dot(version.dot) for version in conflict.versions], []
     for index, version in enumerate(conflict.versions[:VERSIONS_MAX]):
         others = " or ".join([*dots[:index], *dots[index + 1 :]][:VERSIONS_MAX])
-        own = (
-            "is unknown without its event"
-            if version.clock is None
-            else f"is {format_clock(version.clock)}"
-        )
-        yield f"Write {dots[index]} had not seen {others}. Its own clock {own}."
-    clocks = (version.clock for version in conflict.versions[:VERSIONS_MAX])
-    gaps = [clock.unseen[0] for clock in clocks if clock and clock.unseen]
-    if gaps:
-        node, counter, _ = gaps[0]
-        yield (
-            f"A counter covers all of a node's earlier writes, except any marked `unseen`: the "
-            f"client had not read {node}:{counter}, so its write did not replace that one."
-        )
-    ancestor = common_ancestor(conflict)
-    if ancestor is not None and ancestor.saw:
-        yield f"Their common ancestor, which all of them had seen, is {format_clock(ancestor)}."
-    elif ancestor is not None:
-        yield "The siblings have no common ancestor: there is no write that all of them had seen."
-    yield "A version supersedes another if its clock includes every write in the other's clock."
-    yield "Each sibling includes a write that the others lack, so none supersedes another."
+        clock = format_clock(version.clock) if version.clock else "unknown without its event"
+        sentences.append(f"Write {dots[index]} had not seen {others}. Its own clock is {clock}.")
+    sentences += [
+        "A clock counts the writes that a version has seen, for each node that coordinated any.",
+        "A version supersedes another only if it has seen all of the other's writes.",
+    ]
+    return Explanation("How do I read a vector clock?", tuple(sentences))
 
 
 # ---------------------------------------------------------------- Merkle tree comparisons

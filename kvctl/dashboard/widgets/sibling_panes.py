@@ -18,10 +18,9 @@ from kvctl.analysis.keys.version_clocks import (
     SHARED,
     UNSEEN,
     common_ancestor,
-    key_clock,
     sibling_clock,
 )
-from kvctl.analysis.keys.write_clock import format_clock
+from kvctl.analysis.keys.write_clock import WriteClock, format_clock
 from kvctl.dashboard.model.sibling_clocks import SharedParts, find_shared_parts
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
@@ -120,7 +119,7 @@ def _clock_summary(conflict: KeyConflict) -> Text:
         ("common ancestor ", DIM),
         (stabilize_width(shared), OK if ancestor and ancestor.saw else DIM),
         (", key's clock ", DIM),
-        stabilize_width(format_clock(key_clock(conflict))),
+        stabilize_width(format_clock(WriteClock(saw=dict(conflict.clock)))),
         end="",
     )
 

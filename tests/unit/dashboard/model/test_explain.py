@@ -186,13 +186,10 @@ def test_quorum_explanation_uses_the_active_settings() -> None:
 
 def test_sibling_explanation_relates_clock_entries_to_writes() -> None:
     known = " ".join(explain_siblings(CART).sentences)
-    assert "cart:7 is identified by its coordinator and a counter, such as n1:4." in known
-    assert "Write n1:4 had not seen n2:2. Its own clock is {n1:4, n2:1}." in known
+    assert known.startswith("Write n1:4 had not seen n2:2. Its own clock is {n1:4, n2:1}.")
     assert "Write n2:2 had not seen n1:4. Its" in known
-    assert "all of them had seen, is {n1:2, n2:1}." in known
     unknown = " ".join(explain_siblings(DELETED_USER).sentences)
     assert "Write n3:2 had not seen n5:1. Its own clock is unknown without its event." in unknown
-    assert "ancestor" not in unknown
 
 
 def test_repair_explanation_shows_the_merkle_path_to_a_key() -> None:
