@@ -16,7 +16,7 @@ from kvctl.dashboard.feeds.recording import Entry, Recording
 from kvctl.dashboard.model.surveyed_view import SurveyedView
 
 HISTORY_MS = 300_000
-HISTORY_BYTES_MAX = 16 * 1024 * 1024
+HISTORY_BYTES_MAX = 20 * 1024 * 1024
 STEP_MS = 500
 _SEGMENTS_MIN = 8
 _OBJECT_BYTES = 200

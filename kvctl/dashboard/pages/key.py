@@ -209,19 +209,20 @@ class KeyPage(Page):
         self._paint_copies(context, () if isinstance(place, str) else place.replicas)
         self._paint_history(context)
 
-    @property
-    def _copies(self) -> KeyCopies | None:
-        return self._report.copies if self._report else None
+    def _copies(self, context: RenderContext) -> KeyCopies | None:
+        """Return the copies that were read last, unless the past is on display."""
+        return self._report.copies if self._report and context.kind is FeedKind.LIVE else None
 
     def _verdict(self, context: RenderContext) -> tuple[str, str]:
-        if (copies := self._copies) is not None:
+        if (copies := self._copies(context)) is not None:
             return describe_verdict(copies), _VERDICT_STYLES.get(copies.document.verdict, WARN)
-        if self._report is not None:
+        if self._report is not None and context.kind is FeedKind.LIVE:
             return f"the copies cannot be read: {self._report.problem}", BAD
         if context.view.is_last_write_wins:
             return "Cassandra does not report each replica's copy; `:get` reads the value", DIM
         if context.kind is FeedKind.REPLAY:
-            return "a recording does not contain the nodes' copies", DIM
+            in_replay = "a recording does not contain the nodes' copies"
+            return context.no_history("the copies", in_replay), DIM
         return "press Space to unfreeze the display" if context.frozen else "loading...", DIM
 
     def _paint_strip(self, context: RenderContext, place: KeyPlace | str) -> None:
@@ -236,7 +237,7 @@ class KeyPage(Page):
         )
 
     def _paint_copies(self, context: RenderContext, replicas: Sequence[str]) -> None:
-        table, copies = self.table, self._copies
+        table, copies = self.table, self._copies(context)
         width = last_size(table).width or self.app.size.width
         if context.side_names:
             width -= SIDE_COLUMN.width + 1
@@ -263,11 +264,12 @@ class KeyPage(Page):
         if context.view.is_last_write_wins:
             empty = "Cassandra does not record the history of a key"
         elif context.kind is FeedKind.REPLAY:
-            note = "a replay shows only recent requests, hints and repairs"
+            source = "a replay" if context.rewound_ms is None else "a rewound display"
+            note = f"{source} shows only recent requests, hints and repairs"
             history = KeyHistory(observed_history(context.view, self.key), [note])
         elif history is None:
             empty = "the history has not been read yet"
-        notes = list(_notes(self._copies)) if self._copies else []
+        notes = list(_notes(copies)) if (copies := self._copies(context)) else []
         self.query_one(HistoryPane).paint(history or KeyHistory(), notes, empty, context.shell)
 
 

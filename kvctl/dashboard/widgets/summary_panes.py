@@ -169,14 +169,16 @@ class ConflictSummary(SummaryPane):
     def _problem(self, context: RenderContext) -> str:
         """Return why the list of keys is missing, incomplete or out of date, or ""."""
         scan = context.view.siblings
-        if self.failure:
+        if self.failure and context.kind is FeedKind.LIVE:
             return f"the scan failed: {self.failure}"
         if context.view.unobserved_ranges or (context.view.conflicts and scan and scan.gaps):
             return "some ranges could not be scanned"
         if self._newest(context):
             report = context.view.divergent_keys
             return "the list may be incomplete" if report.has_more or report.ranges_pending else ""
-        return "not in the recording" if context.kind is FeedKind.REPLAY else "scanning..."
+        if context.kind is FeedKind.LIVE:
+            return "scanning..."
+        return "not in the recording" if context.rewound_ms is None else "not scanned at the time"
 
     def summary_line(self, context: RenderContext, width: int) -> Text | None:
         if not (total := count_conflicted_keys(context.view)):

@@ -3,12 +3,15 @@
 from collections.abc import Awaitable, Callable
 
 import pytest
+from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.analysis.cluster_view.observation import ConflictScan, Observation
 from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.time_axis import format_time_of_day
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
+from tests.dashboard.pages.readers import CART
+from tests.dashboard.pages.test_key_page import with_siblings
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
@@ -17,6 +20,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     liveness_view,
     no_response,
     node_response,
+    partitioned,
 )
 
 pytestmark = pytest.mark.slow
@@ -135,10 +139,12 @@ def test_a_page_keeps_its_arrow_keys(page: str) -> None:
         ("hints", "cart:7"),
         ("merkle", "n2 does not answer"),
         ("conflicts", "no keys have siblings"),
+        ("inspect k", "current-value"),
     ],
 )
 def test_what_was_read_from_the_nodes_is_not_shown_in_the_past(command: str, present: str) -> None:
     reader = FakeLookups()
+    reader.copies = with_siblings([b"current-value"])
     reader.lines = [LogLine(node="n1", number=1, at="", text="a line of the present")]
 
     async def scenario(dashboard: Dashboard, timeline: Timeline) -> None:
@@ -155,6 +161,31 @@ def test_what_was_read_from_the_nodes_is_not_shown_in_the_past(command: str, pre
         assert present in dashboard.text
 
     after_a_crash(scenario, reader=reader)
+
+
+def test_a_draft_survives_a_visit_to_a_time_before_its_conflict() -> None:
+    async def scenario(dashboard: Dashboard, timeline: Timeline) -> None:
+        scans = ConflictScan(END_MS + 1000, ()), ConflictScan(END_MS + 2000, (CART,))
+        await timeline.play(dashboard, *scans)
+        await dashboard.play(("3 e q ctrl+s", None, "has changed since"))
+        await dashboard.press("space", "comma")
+        assert "no keys have siblings" in dashboard.text
+        await dashboard.play(("full_stop e", None, "disabled while rewound"))
+        await dashboard.press("space", "e")
+        assert "qapple" in dashboard.text
+
+    after_a_crash(scenario)
+
+
+def test_a_partition_keeps_the_letters_of_its_sides_in_the_past() -> None:
+    async def scenario(dashboard: Dashboard, timeline: Timeline) -> None:
+        monitor, letters = dashboard.app.monitor, dict(zip(NAMES, "AABBB", strict=True))
+        monitor.view = replace(monitor.view, side_letters=letters)  # as the planner does
+        await timeline.play(dashboard, *partitioned(END_MS + 1000, since_ms=END_MS))
+        await dashboard.press("space", "greater_than_sign")
+        assert dashboard.header.startswith("REWOUND") and dashboard.app.view.side_letters == letters
+
+    after_a_crash(scenario)
 
 
 def test_a_recreated_cluster_has_no_past() -> None:

@@ -241,3 +241,18 @@ def test_the_feed_reports_a_failure_and_keeps_the_last_view(
     with pytest.raises(FeedError, match="cannot connect"):
         asyncio.run(feed.SurveyFeed(partial(FailingEngine, BY_URL), lambda: NOW_MS).run(Sink()))
     assert [tuple(view.nodes) for view in views] == [(), NAMES]
+
+
+@pytest.mark.slow
+def test_rewinding_shows_an_earlier_survey() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        monitor = dashboard.app.monitor
+        monitor.clock = lambda: NOW_MS + 2000
+        monitor.replace(view_of(survey(2, 110), survey(4, 1110)))
+        await dashboard.press("8", "space")
+        assert re.search(r"n1 +reads +500 ", dashboard.text)
+        await dashboard.press("left")
+        assert dashboard.header.startswith("REWOUND")
+        assert re.search(r"n1 +reads +50 ", dashboard.text)
+
+    run(scenario, is_local=True)
