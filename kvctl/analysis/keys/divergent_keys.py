@@ -62,7 +62,7 @@ class _Candidate:
     is_due: bool = True
     """Whether the key has changed since it was read, or its versions may have been in flight."""
     expires_ms: float = math.inf
-    """When the first of the versions expires."""
+    """When the first of the versions expires, by the dashboard's clock."""
     has_siblings: bool = False
     """Whether some node holds several versions, even if another node has superseded one."""
 
@@ -91,7 +91,7 @@ class DivergentKeyFinder:
     def check(self, nodes: AdminQueries, view: ClusterView, now_ms: int) -> DivergentKeys:
         """Continue the search on the responding nodes, and return all that it has found."""
         contents, finished = self._sweep.advance(nodes, view)
-        self._nominate(contents, finished, now_ms)
+        self._nominate(contents, finished, self._sweep.cluster_ms)
         # Leftover reads refresh the list, which would otherwise be as old as the sweep is long.
         by_urgency = sorted(
             self._candidates.items(), key=lambda item: (not item[1].is_due, item[1].read_ms)
@@ -152,6 +152,7 @@ class DivergentKeyFinder:
             dot for dot, ms in first_seen_ms.items() if now_ms - ms >= self._confirm_after_ms
         }
         is_confirmed = _stay_apart(copies, lasting, broken)
+        expires_ms = min(version.expires_ms or math.inf for version in copies.versions)
         self._candidates[key] = _Candidate(
             copies.document.partition,
             {name: answer.content for name, answer in answers.items() if answer.content},
@@ -159,7 +160,7 @@ class DivergentKeyFinder:
             _to_conflict(key, copies, self._config.cluster_id) if is_confirmed else None,
             read_ms=now_ms,
             is_due=not is_confirmed and bool(first_seen_ms.keys() - lasting),
-            expires_ms=min(version.expires_ms or math.inf for version in copies.versions),
+            expires_ms=expires_ms - copies.now_ms + now_ms,
             has_siblings=any(
                 len(visible_versions(stored, copies.now_ms)) > 1
                 for stored in copies.objects.values()

@@ -25,6 +25,8 @@ class RecordSweep:
         """The token ranges that may have changed since they were read."""
         self.silent: set[str] = set()
         """The nodes that were serving, but did not return their page in the last step."""
+        self.cluster_ms = 0
+        """The cluster time of the last page that was read."""
         self._unreadable: defaultdict[str, set[int]] = defaultdict(set)
         self._never_read = set(self.pending)
         self._position = (0, b"")
@@ -59,6 +61,7 @@ class RecordSweep:
         self.silent = set(serving) - pages.keys()
         contents: defaultdict[bytes, dict[str, bytes]] = defaultdict(dict)
         for name, page in pages.items():
+            self.cluster_ms = page.now_ms
             self._unreadable[name].difference_update(finished)
             self._unreadable[name].update(page.unreadable)
             for key, content in zip(page.keys, page.contents, strict=True):

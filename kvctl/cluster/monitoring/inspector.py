@@ -9,8 +9,11 @@ A copied cluster is read only from its files, because its ports and keys lead to
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from functools import cached_property
+from functools import cache, cached_property, partial
+from statistics import median_high
 from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
 
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.admin_client import admin_request, rejection_error
@@ -19,6 +22,7 @@ from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl.paths import ClusterDirectory
 from kvctl.text.plural import pluralize
 from kvctl_node.advice import Advice, Hint
+from kvctl_node.causality.expiry import may_expire
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, UnavailableError
 from kvctl_node.protocol.admin_messages import AdminCommand
@@ -123,7 +127,18 @@ class Inspector:
                 f"no answer from {node}: it is {state}",
                 hint=Advice("run {}, and try again", remedy),
             )
-        yield from self._offline.records(config, node, request)
+        cluster_ms = cache(partial(self._cluster_ms, config))
+        for page in self._offline.records(config, node, request):
+            has_expiry = any(map(may_expire, page.contents))
+            yield replace(page, now_ms=cluster_ms() or page.now_ms) if has_expiry else page
+
+    def _cluster_ms(self, config: ClusterConfig) -> int | None:
+        """Return the median cluster time of the nodes that answer promptly, if there are any."""
+        with self._connect(config) as connections:
+            answers, _ = self._query(
+                connections, config, config.names, INSPECT_KEY, CopyRequest(b"any"), _FIRST_WAIT_S
+            )
+        return median_high(answer.now_ms or 0 for answer in answers.values()) if answers else None
 
     def _connect(self, config: ClusterConfig) -> AbstractContextManager[AdminConnections | None]:
         """Return connections to the nodes, or a context that yields None if only files are read."""

@@ -7,8 +7,10 @@ import signal
 import sqlite3
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -147,3 +149,15 @@ def test_a_signal_leaves_no_copy_of_the_database(number: signal.Signals, tmp_pat
     command = [sys.executable, "-c", SIGNAL_DURING_COPY, str(number.value)]
     process = subprocess.run(command, env={**os.environ, "TMPDIR": str(tmp_path)}, check=False)
     assert (process.returncode, list(tmp_path.glob("kvctl-inspect-*"))) == (-number, [])
+
+
+@pytest.mark.ci
+def test_the_records_of_a_killed_node_expire_by_the_cluster_time(monkeypatch) -> None:
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
+        with cluster.client() as client:
+            client.put("session", "v", ttl_s=1800, w=3)
+        cluster.kill("n3")
+        in_an_hour = SimpleNamespace(time_ns=lambda: time.time_ns() + 3600 * 10**9)
+        monkeypatch.setattr("kvctl.cluster.monitoring.offline_nodes.time", in_an_hour)
+        listing = command_for(cluster, monkeypatch)("inspect", "--node", "n3", terminal=True).text
+        assert ("(TTL " in listing, "expired" in listing) == (True, False)

@@ -197,3 +197,20 @@ def test_the_report_says_what_it_may_lack(monkeypatch: pytest.MonkeyPatch) -> No
     assert cluster.check().ranges_pending
     report = cluster.search()
     assert (len(report.keys), report.has_more, report.unread) == (10, True, ("n3",))
+
+
+@pytest.mark.parametrize("ahead_ms", [-3_600_000, 3_600_000])
+def test_a_key_is_listed_until_a_version_expires_in_cluster_time(ahead_ms: int) -> None:
+    cluster = SearchedCluster(3)
+    cluster.split(["n1"])
+    for via in ("n1", "n2"):
+        cluster.put(via, "k1", via, expires_ms=cluster.wall_ms + 60_000)
+
+    def listed_after(seconds: int) -> list[str]:
+        for _ in range(5):
+            cluster.run_for(seconds / 5)
+            now_ms = cluster.wall_ms + ahead_ms
+            report = cluster.finder.check(cluster.admin, cluster.observe(), now_ms)
+        return list(listed(report))
+
+    assert (listed_after(30), listed_after(40)) == (["k1"], [])
