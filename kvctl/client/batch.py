@@ -584,6 +584,11 @@ def restore_with_token(
     batch._submit(batch._builder.restore(key, kept, token), on_done)
 
 
+def submit_time_request(batch: Batch, on_done: Callable[[Pending], None]) -> None:
+    """Submit a `PendingTime`."""
+    batch._submit(batch._builder.cluster_time(), on_done)
+
+
 def follow_window(batch: Batch, window: AdaptiveWindow) -> None:
     """Make a batch keep within the limit of `window`, which learns from its requests."""
     batch._window, batch._bytes_max = window, window.bytes_max

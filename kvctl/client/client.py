@@ -28,7 +28,7 @@ from kvctl.client.operations import (
     reject_allow_stale,
     wrong_type_error,
 )
-from kvctl.client.request import Pending, PendingPage
+from kvctl.client.request import Pending, PendingPage, PendingTime
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult
@@ -562,6 +562,11 @@ def fetch_description(client: Client, via: str | None = None) -> Description:
     reply = client._send(client._describe_request, via).wait_for_reply()
     assert isinstance(reply, Description)
     return reply
+
+
+def request_cluster_time(client: Client) -> PendingTime:
+    """Submit a request for the cluster time."""
+    return client._send(client._builder.cluster_time)
 
 
 class ExemptClient(Client):

@@ -2,7 +2,8 @@
 
 Nodes compare an expiry with the cluster time, which a clock fault can move away from this
 machine's. A client's own clock learns of that only from a rejected request, and no read is rejected
-for being ahead. Each read reports its cluster time, so the estimate is current after a read.
+for being ahead. Each read reports its cluster time, so the estimate is current after a read, or
+after a `PendingTime`.
 """
 
 from kvctl.client import clock

@@ -44,6 +44,7 @@ from kvctl.client.request import (
     PendingPage,
     PendingPut,
     PendingSetUpdate,
+    PendingTime,
     ScanCursor,
     plan_attempt,
 )
@@ -448,6 +449,10 @@ class RequestBuilder:
         pending.quorum_name = _name_of(r)
         pending.clock_ahead_s = ahead_s
         return pending
+
+    def cluster_time(self) -> PendingTime:
+        """Build a request for the cluster time, which needs no quorum."""
+        return self.generic_request(PendingTime, ClientGet(0, key=b"", deadline_ms=0), None)
 
     def generic_request[PendingT: Pending](
         self,

@@ -3,7 +3,8 @@
 Siblings are restored as siblings with their vector clocks, so that dumps of both clusters are equal
 (`kvctl_node.causality.backup_restore` explains the actor names). Each key is read before it is
 restored, and is not written if it already matches the backup. Versions keep their expiry times, and
-a key whose values have all expired is treated as absent from the backup.
+a key whose values have all expired is treated as absent from the backup. The cluster time of the
+key's read decides that, so no other clock can cause a live key to be deleted.
 """
 
 import gzip
@@ -58,14 +59,14 @@ def _to_record(key: str, saved: BackupObject) -> LoadedRecord:
     return LoadedRecord(key, values, saved.expires_ms, saved.types)
 
 
-def _without_expired(key: str, saved: BackupObject) -> BackupObject | None:
+def _without_expired(key: str, saved: BackupObject, now_ms: int) -> BackupObject | None:
     """Drop the expired siblings, and return None if no value remains.
 
     The vector clock still covers the dropped siblings.
     """
     if not saved.expires_ms:
         return saved
-    if not (kept := _to_record(key, saved).unexpired()):
+    if not (kept := _to_record(key, saved).unexpired(now_ms)):
         return None
     return BackupObject(
         saved.version,
@@ -95,7 +96,11 @@ class _KeyRead:
     """
 
     def __init__(self, reads: Batch, key: str, saved: BackupObject) -> None:
+        self._key = key
         self.saved = saved
+        """The versions in the backup. A successful read removes those that have expired."""
+        self.has_expired = False
+        """Whether all values in the backup have expired."""
         self.error: StoreError | None = None
         self.is_restored = False
         """Whether the key already matches its backup."""
@@ -118,7 +123,11 @@ class _KeyRead:
         except StoreError as error:
             self.error = error
             return
-        self.is_restored = _is_restored(current, self.saved)
+        if (live := _without_expired(self._key, self.saved, current.read_ms or 0)) is None:
+            self.has_expired = True
+            return
+        self.saved = live
+        self.is_restored = _is_restored(current, live)
         if not self.is_restored:
             self.token = binary_context(current)
 
@@ -183,8 +192,8 @@ class Restorer(Loader):
         """The digests of the backup's unexpired keys, if all other keys will be deleted."""
         self._replaces = False
         self._client = client
-        self._prefetched: deque[_KeyRead | None] = deque()
-        """The read of each upcoming record, or None for a record that has expired."""
+        self._prefetched: deque[_KeyRead] = deque()
+        """The read of each upcoming record."""
 
     def restore(
         self, directory: Path, *, replace: bool, on_line: Callable[[int], None] = lambda size: None
@@ -236,17 +245,17 @@ class Restorer(Loader):
         """Parse a line, and submit the read of its key."""
         if line is None:
             return InputEntry(number, 0, line_too_long())
-        key, in_backup = parse_backup_line(line)
-        saved = _without_expired(key, in_backup)
-        self._prefetched.append(None if saved is None else _KeyRead(reads, key, saved))
-        values = tuple([value for _, _, value in in_backup.siblings])
+        key, saved = parse_backup_line(line)
+        self._prefetched.append(_KeyRead(reads, key, saved))
+        values = tuple([value for _, _, value in saved.siblings])
         # The record has no expiry times, so that `submit` is called for every line.
         return InputEntry(number, len(line), LoadedRecord(key, values))
 
     def submit(self, queue: RecordQueue, number: int, record: LoadedRecord) -> None:
         """Pass a record directly to the writer, because a backup has only one for each key."""
         key, read = record.key, self._prefetched.popleft()
-        if read is None:
+        read.wait()
+        if read.has_expired:
             self.tally.expired += 1
             return
         if self._replaces:
@@ -258,7 +267,6 @@ class Restorer(Loader):
             except InvalidRequestError as error:
                 self.tally.count_failed(number, key, error)
                 return
-        read.wait()
         if read.is_restored:
             self.tally.loaded += 1
             return

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
-from types import SimpleNamespace
 from unittest import mock
 
 from kvctl.client.client import Client, simulated_connect
@@ -43,6 +42,8 @@ class SimulatedStore:
         directory.write_format()
         directory.save(CONFIG)
         self.engine = BuiltinEngine(EngineOptions(home=home))
+        self.machine_ahead_s = 0.0
+        """How far the clock of a new client is ahead of the cluster time."""
 
     @cached_property
     def nodes(self) -> SimulatedCluster:
@@ -55,10 +56,10 @@ class SimulatedStore:
     @cached_property
     def client(self) -> Client:
         """A client for the test's own reads and writes."""
-        return self.connect()
+        return self.connect(wall_ahead_s=0.0)
 
     def connect(self, **options: object) -> Client:
-        return self.driver.client("user", **options)
+        return self.driver.client("user", **{"wall_ahead_s": self.machine_ahead_s, **options})
 
     def admin_client(self, *_: object, **__: object) -> AdminClient:
         return SimulatedDeployment(self.driver).admin()
@@ -121,10 +122,8 @@ class SimulatedStore:
 def simulated_store(home: Path) -> Iterator[SimulatedStore]:
     """Create the cluster in `home`. Every client that this thread opens connects to it."""
     store = SimulatedStore(home)
-    clock = SimpleNamespace(time=store.wall)
     with (
         simulated_connect.holding(store.connect),
-        mock.patch("kvctl.transfer.formats.reader_types.time", clock),
         mock.patch("kvctl.cli.render.trace.AdminClient", store.admin_client),
     ):
         yield store

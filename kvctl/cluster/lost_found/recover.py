@@ -11,6 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from kvctl.client import Batch, Client, GetResult, Pending
+from kvctl.client.client import request_cluster_time
 from kvctl.client.observing import observe_keys
 from kvctl.client.operations import GetOptions
 from kvctl.client.request import PendingGet
@@ -115,9 +116,13 @@ class Recovery:
         lock = self._lost_found.path / ".lock"
         with hold_lock(lock, wait_s=self._state.caller.lock_wait_s, subject="lost+found"):
             self._restored_ms = {entry.path: read_restored_keys(entry) for entry in self._entries}
+            time_request = request_cluster_time(self._client)
+            time_request.wait()
+            # If no node reports the time, no version counts as expired.
+            cluster_ms = 0 if time_request.error else time_request.result()
             keys = read_copies(self._entries, self._state.config, self.errors)
             for group in bounded_groups(keys, _BATCH_KEYS, _size_bytes):
-                combined = [saved for copies in group for saved in combine(copies, self._now_ms)]
+                combined = [saved for copies in group for saved in combine(copies, cluster_ms)]
                 results = self._handle(combined)
                 for _, of_key in groupby(results, key=lambda result: result.saved.key):
                     on_key(list(of_key))

@@ -62,7 +62,7 @@ class LoadPreview:
         if not isinstance(entry.record, LoadedRecord):
             self._reject(_INVALID, entry)
             return
-        record = entry.record.without_expired()
+        record = entry.record.without_expired(time.time() * 1000)
         if record is None:
             self._expired += 1
         elif len(set(record.types)) > 1:

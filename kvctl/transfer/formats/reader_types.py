@@ -1,7 +1,6 @@
 """The types that the readers of all input formats share."""
 
 import re
-import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import repeat
@@ -46,9 +45,8 @@ class LoadedRecord(NamedTuple):
         """Pair each version with its expiry."""
         return zip(self.versions, self.expires_ms or repeat(None), strict=False)
 
-    def unexpired(self) -> list[int]:
+    def unexpired(self, now_ms: float) -> list[int]:
         """Return the indexes of the unexpired versions, or [] if every value has expired."""
-        now_ms = time.time() * 1000
         kept = [
             index
             for index, (_, expires_ms) in enumerate(self.with_expiry())
@@ -56,11 +54,11 @@ class LoadedRecord(NamedTuple):
         ]
         return kept if any(self.versions[index] is not None for index in kept) else []
 
-    def without_expired(self) -> LoadedRecord | None:
+    def without_expired(self, now_ms: float) -> LoadedRecord | None:
         """Return the record without its expired versions, or None if every value has expired."""
         if not self.expires_ms:
             return self
-        if not (kept := self.unexpired()):
+        if not (kept := self.unexpired(now_ms)):
             return None
         return LoadedRecord(
             self.key,

@@ -10,14 +10,16 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from kvctl.errors import ClusterUnreachableError
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.outage import OutageDetector, StalledError
 from kvctl.transfer.writes.record_queue import RecordQueue
 from kvctl.transfer.writes.record_writer import RecordWriter
+from kvctl.transfer.writes.store_clock import StoreClock
 from kvctl_node.config.data_centers import Quorum
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client.batch_protocols import BatchClient
@@ -60,7 +62,7 @@ class Loader:
         accurate in every case.
         """
         began_s, tally, outage = time.monotonic(), self.tally, self._outage
-        taken, unreadable = 0, None
+        taken, unreadable, clock = 0, None, StoreClock(client)
         is_linearizable = getattr(client, "is_linearizable", lambda key: False)
         try:
             with (
@@ -79,10 +81,10 @@ class Loader:
                         taken += 1
                         if not isinstance(record, LoadedRecord):
                             tally.count_failed(line, getattr(record, "key", ""), record)
-                        elif live := record.without_expired():
-                            self.submit(queue, line, live)
+                        elif record.expires_ms:
+                            self._submit_unexpired(queue, line, record, clock)
                         else:
-                            tally.expired += 1
+                            self.submit(queue, line, record)
                         if writer.failures:
                             writer.resolve_failures()
                         on_entry(size)
@@ -100,6 +102,22 @@ class Loader:
         if unreadable is not None:
             raise unreadable
         self.finish()
+
+    def _submit_unexpired(
+        self, queue: RecordQueue, number: int, record: LoadedRecord, clock: StoreClock
+    ) -> None:
+        """Submit the versions that have not expired, or stop the load if the time is unknown."""
+        try:
+            live = record.without_expired(clock.now_ms())
+        except StoreError as error:
+            message = f"cannot read the cluster time: {error.message}"
+            self._outage.error = ClusterUnreachableError(message, hint=error.advice)
+            self.tally.count_failed(number, record.key, self._outage.error)
+            return
+        if live is None:
+            self.tally.expired += 1
+        else:
+            self.submit(queue, number, live)
 
     def interrupt(self) -> bool:
         """Ask `load` to stop once the writes in flight have finished. Safe in a signal handler.

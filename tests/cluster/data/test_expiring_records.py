@@ -2,13 +2,12 @@
 
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client
-from kvctl.transfer.formats import reader_types
+from kvctl.transfer.formats.reader_types import LoadedRecord
 from tests.cli.cli_run import Command
 
 SOON_MS, LATER_MS = 4_000_000_000_123, 5_000_000_000_456
@@ -51,11 +50,12 @@ def contents(client: Client) -> dict[str, dict[bytes | None, int | None]]:
 
 
 def advance_to_soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Advance the loader's clock.
+    """Advance the time by which `load` and `restore` skip records.
 
     The nodes keep the real time, so they do not hide the records as expired.
     """
-    monkeypatch.setattr(reader_types, "time", SimpleNamespace(time=lambda: SOON_MS / 1000 + 1))
+    unexpired = LoadedRecord.unexpired
+    monkeypatch.setattr(LoadedRecord, "unexpired", lambda record, _: unexpired(record, SOON_MS))
 
 
 @pytest.mark.sample(every=2)

@@ -11,6 +11,7 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -365,3 +366,17 @@ def test_an_unreadable_check_is_repeated(site: Site) -> None:
     assert "recover" in finding["fix"]
     assert site.run("recover").code == ExitCode.DONE
     assert site.lost_found.entries()[0].note.check.is_clean
+
+
+def test_recover_restores_a_value_that_only_this_machine_takes_for_expired(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_ms = days_ago_ms(0)
+    write = partial(put_version, EMPTY_OBJECT, b"v", actor="n9#1", seen=EMPTY_CONTEXT)
+    live = write(stamp_ms=now_ms, expires_ms=now_ms + 1_800_000)[0]
+    expired = write(stamp_ms=now_ms - 2000, expires_ms=now_ms - 1000)[0]
+    site.entry({"live session": live, "expired session": expired})
+    in_an_hour = type("time", (), {"time": lambda: time.time() + 3600})
+    monkeypatch.setattr("kvctl.cluster.lost_found.recover.time", in_an_hour)
+    assert site.run("recover", "-o", "json").document["restored"] == 1
+    assert site.client.get("live session").expires_ms == now_ms + 1_800_000

@@ -1,7 +1,6 @@
 """Tests of the client's backup and restore code against simulated clusters."""
 
 from contextlib import ExitStack
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -9,7 +8,7 @@ import pytest
 from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.transfer import backup
 from kvctl.transfer.backup import read_manifest, write_backup
-from kvctl.transfer.formats import jsonl, reader_types
+from kvctl.transfer.formats import jsonl
 from kvctl.transfer.restore import Restorer
 from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl_node.config import QuorumConfig
@@ -20,13 +19,12 @@ from tests.scenarios.linearizable.helpers import PaxosCluster
 
 
 @pytest.fixture
-def up(monkeypatch):
+def up():
     """A function that starts a cluster, and returns it with a client."""
 
     def start(linearizable=("lock",), **options):
         cluster = PaxosCluster(linearizable=linearizable, **options)
         driver = stack.enter_context(Driver(cluster, 0))
-        monkeypatch.setattr(reader_types, "time", SimpleNamespace(time=driver.wall))
         return cluster, driver.client("user")
 
     with ExitStack() as stack:

@@ -9,7 +9,7 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_object, is_deleted
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import PutDone, PutKind
+from kvctl_node.protocol.client_messages import FailureCause, PutDone, PutKind
 from tests.scenarios.repair.helpers import repair, restart, wipe
 from tests.scenarios.responses import context_token, failure_kind, values
 from tests.support.simulated_disks import primary_records
@@ -220,3 +220,20 @@ def test_a_put_at_the_sibling_limit_supersedes_only_long_expired_siblings():
     stored = [sibling.value for sibling in decode_object(record(cluster)).siblings]
     assert stored == [b"permanent", b"long", b"new"]
     assert failure_kind(cluster.put("n3", "k", "more", kind=BLIND)) == FailureKind.OVERLOADED
+
+
+@pytest.mark.parametrize(
+    ("age_ms", "timeout_s", "cause"),
+    [(400, 5, None), (600, 5, FailureCause.STALE_TTL), (600, 0.5, FailureCause.DEADLINE_EXCEEDED)],
+)
+def test_only_the_receiving_node_checks_the_age_of_a_ttl(age_ms, timeout_s, cause):
+    cluster = SimulatedCluster(5)
+    cluster.latency_s = (0.15, 0.15)
+    [via, *_] = sorted(
+        set(cluster.running()) - set(cluster.ring.owners_of(cluster.ring.partition_of(b"k")))
+    )
+    request = cluster.put_request("k", "v", expires_ms=cluster.wall_ms + 9000, timeout_s=timeout_s)
+    cluster.run_for(age_ms / 1000)
+    cluster.send(via, msgspec.structs.replace(request, checks_ttl=True))
+    reply = cluster.await_reply(request.id)
+    assert getattr(reply, "cause", None) == cause

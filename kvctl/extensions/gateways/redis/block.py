@@ -1,12 +1,16 @@
 """Blocks, which are the commands that run atomically: a transaction, or a single script."""
 
+import re
 from collections.abc import Callable
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
 
 from kvctl.extensions.gateways.redis.read_modify_write import Entry
 from kvctl.extensions.gateways.redis.resp_encoder import error
+
+_TIME_COMMAND = re.compile(rb"\bTIME\b", re.IGNORECASE)
 
 
 class BlockAbortedError(Exception):
@@ -25,6 +29,12 @@ class Block(msgspec.Struct, frozen=True):
     """True if the reply is an array. Otherwise, there is exactly one command."""
     scripts: dict[bytes, bytes] = {}
     """The source of each script that the commands refer to, by digest."""
+
+    @property
+    def may_read_time(self) -> bool:
+        """Whether TIME is one of the commands, or a word in one of the scripts or arguments."""
+        texts = chain(self.scripts.values(), *self.commands)
+        return any(map(_TIME_COMMAND.search, texts))
 
     def abort_reply(self, reason: object) -> bytes:
         """Encode the error which says that the block had no effect."""

@@ -52,6 +52,12 @@ def start_block(
     """Start a block that has no `atomicity_problem`. Raise `StoreError` if a key is invalid."""
     if gateway.run_across_keys is not None:
         reply.data = gateway.run_across_keys(block, watch)
+    elif not keys and block.may_read_time:
+        gateway.refresh_time(
+            lambda error: (
+                reply.complete(error) if error else _run_without_keys(gateway, reply, block)
+            )
+        )
     elif not keys:
         _run_without_keys(gateway, reply, block)
     else:

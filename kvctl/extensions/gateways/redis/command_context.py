@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Final
 
-from kvctl.client.batch import Batch
+from kvctl.client.batch import Batch, submit_time_request
 from kvctl.client.clock import monotonic
 from kvctl.client.request import Pending, ScanCursor
 from kvctl.extensions.gateways.redis.block import Block
@@ -38,7 +38,14 @@ class KeyContext(ABC):
 
     @abstractmethod
     def now_us(self) -> int:
-        """Return the cluster time in Unix microseconds. It is current only after a read."""
+        """Return the cluster time in Unix microseconds.
+
+        It is current only after a read or `refresh_time`.
+        """
+
+    def refresh_time(self, on_done: Callable[[StoreError | None], None]) -> None:
+        """Make `now_us` current, and pass on any error. By default, it is always current."""
+        on_done(None)
 
     @abstractmethod
     def check_length(self, size_bytes: int) -> None:
@@ -117,6 +124,15 @@ class GatewayContext(KeyContext):
 
     def now_us(self) -> int:
         return time.time_ns() // 1000 + self.scheduler.cluster_time.ahead_ms * 1000
+
+    def refresh_time(self, on_done: Callable[[StoreError | None], None]) -> None:
+        def on_time(request: Pending) -> None:
+            if request.error is None:
+                elapsed_s = self.monotonic() - request.started_at
+                self.scheduler.cluster_time.observe(request.result(), elapsed_s)
+            on_done(request.error)
+
+        self.scheduler.send_unordered(partial(submit_time_request, self.batch, on_time))
 
     def check_length(self, size_bytes: int) -> None:
         if size_bytes > self.config.limits.value_bytes_max:

@@ -17,7 +17,7 @@ from kvctl.extensions.gateways.redis.scan_commands import Pattern
 from kvctl.extensions.gateways.redis.session import CONNECTIONS_MAX, RedisSession, ReplySlot
 from kvctl.gateway.settings import HOST
 from kvctl_node.causality.crdt import parse_integer
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 REDIS_VERSION: Final = "7.2.0"
 """The advertised Redis version, which clients use to decide which commands to send."""
@@ -70,7 +70,10 @@ def _echo(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None
 
 
 def _time(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    reply.set_value([str(part) for part in divmod(gateway.now_us(), 1_000_000)])
+    def on_time(error: StoreError | None) -> None:
+        reply.complete(error or [str(part) for part in divmod(gateway.now_us(), 1_000_000)])
+
+    gateway.refresh_time(on_time)
 
 
 def _quit(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:

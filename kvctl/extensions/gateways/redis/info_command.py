@@ -60,6 +60,7 @@ def _info(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> 
         reply.set_value("\r\n".join(lines))
 
     if (is_named := "keyspace" in requested) or everything:
+        gateway.refresh_time(lambda _: None)  # This is for `avg_ttl`, and must not delay INFO.
         refresh = partial(gateway.key_counter.refresh, finish, is_patient=is_named)
         reply.session.run_exclusive(refresh)
     else:

@@ -95,6 +95,9 @@ class GatewayServer(GatewayContext):
     def now_us(self) -> int:
         return int(self.run.driver.wall() * 1e6)
 
+    def refresh_time(self, on_done: Callable[[StoreError | None], None]) -> None:
+        on_done(None)
+
     def connect(self, listener: Listener) -> _Session:
         self.connections_accepted += 1
         session = RedisSession(self.connections_accepted, is_trusted=True)

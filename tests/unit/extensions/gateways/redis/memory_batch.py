@@ -203,6 +203,7 @@ class MemoryGateway:
             cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, access=Access(password)
         )
         self.batch.now_ms = self.store.now_ms
+        self.store.refresh_time = lambda on_done: on_done(None)  # The batch has the same clock.
         self._script_jobs: list[Callable[[], None]] = []
         if scripts:
             worker: Any = InlineWorker()
