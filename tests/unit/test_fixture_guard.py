@@ -56,6 +56,7 @@ def test_an_inherited_url_is_guarded_without_revealing_its_password(files: Path)
             kvctl.connect()
         [file] = files.iterdir()
         assert "secret" not in f"{raised.value} {file.read_text()}"
+        assert not fixture_guard.active.forbids(fixture_guard.Location(f"{URL}_test", ""))
 
 
 def test_only_the_file_of_a_running_test_counts(files: Path) -> None:
