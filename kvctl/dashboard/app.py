@@ -59,6 +59,7 @@ from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.terminal_app import TerminalApp
 from kvctl.dashboard.themes import select_theme
 from kvctl.dashboard.traffic.control import TrafficControl
+from kvctl.dashboard.value_position import ends_in_value
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
@@ -627,7 +628,11 @@ class KvctlApp(TerminalApp):
         """Open the `:` prompt with `value` filled in."""
         self._close_dialog()
         self.query_one(PromptLine).open(
-            ":", self.interpreter.run, value=value, complete=self.interpreter.complete
+            ":",
+            self.interpreter.run,
+            value=value,
+            complete=self.interpreter.complete,
+            ends_in_value=partial(ends_in_value, values_of=self.interpreter.values_of),
         )
 
     def _close_dialog(self) -> None:

@@ -8,7 +8,7 @@ from textual.app import App
 from kvctl.dashboard.actions.action import OnDone, ignore_outcome
 from kvctl.dashboard.actions.commands import usages
 from kvctl.dashboard.actions.controller import ActionRunner
-from kvctl.dashboard.command_line import complete_line, parse_command
+from kvctl.dashboard.command_line import command_values, complete_line, parse_command
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages.overview import OverviewPage
@@ -27,6 +27,9 @@ class CommandInterpreter(Protocol):
 
     def complete(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""
+
+    def values_of(self, words: list[str]) -> Sequence[str]:
+        """Return the words that are values. Raise `InvalidRequestError` for a malformed command."""
 
     def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
         """Run a typed command, and call `on_done` when it has finished."""
@@ -59,6 +62,10 @@ class DashboardInterpreter:
     def complete(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""
         return complete_line(text, self._monitor.view, self._navigator.names)
+
+    def values_of(self, words: list[str]) -> Sequence[str]:
+        """Return the words that are values. Raise `InvalidRequestError` for a malformed command."""
+        return command_values(words)
 
     def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
         """Run a typed command, and call `on_done` when it has finished."""

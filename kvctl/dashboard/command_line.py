@@ -8,6 +8,9 @@ A leading `kvctl` is optional. Tab completes commands and their arguments (see `
 from collections.abc import Iterable, Sequence
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.cli.app import find_command
+from kvctl.cli.parameters import RawValues
+from kvctl.cli.parsing import Command
 from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_command
 from kvctl.dashboard.actions.syntax import other_cluster_error, reject_arguments, shell_only_error
 from kvctl.text.typed_commands import split_typed_command
@@ -46,6 +49,16 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
             hint=did_you_mean(name, [*dict.fromkeys([*COMMANDS, *pages])]) or _SEE_HELP,
         )
     return resolve_command(view, name, *arguments)
+
+
+def command_values(words: list[str]) -> list[str]:
+    """Return the value that a command would write, and those that it would compare."""
+    given: RawValues = {}
+    command, rest = find_command(words[1:] if words[:1] == ["kvctl"] else words, given)
+    if not isinstance(command, Command) or command.path not in ("put", "del"):
+        return []
+    arguments = command.parse_options(rest, given)
+    return [*(arguments[1:] if command.path == "put" else ()), *given.get("if_value", ())]
 
 
 def complete_line(text: str, view: ClusterView, pages: Sequence[str]) -> str:

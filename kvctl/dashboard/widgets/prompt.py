@@ -38,6 +38,10 @@ def _no_completion(text: str) -> str:
     return ""
 
 
+def _never(command: str) -> bool:
+    return False
+
+
 class TextField(Input):
     """A single-line input with tab completion.
 
@@ -55,6 +59,8 @@ class TextField(Input):
         self._complete: Completer = _no_completion
         self.receive_script: Callable[[str], None] | None = None
         """The receiver of pasted commands, if this field holds a command."""
+        self.ends_in_value: Callable[[str], bool] = _never
+        """Returns whether text that follows the start of a command is part of a value."""
 
     def on_paste(self, event: Paste) -> None:
         """Replace the handler of `Input`, which would silently keep only the first line."""
@@ -66,12 +72,16 @@ class TextField(Input):
         self._paste(self.app.clipboard)
 
     def _paste(self, text: str) -> None:
-        """Insert text. It is data in a command's arguments, and otherwise a line or a script."""
+        """Insert text. It is data in a command's arguments, and otherwise a line or a script.
+
+        Only a value keeps the line breaks around the text.
+        """
         start, end = sorted(self.selection)
         before, line = self.value[:start], text.strip("\n")
         is_alone = not strip_blanks(before + self.value[end:])
         if self.receive_script and not _BEFORE_COMMAND.fullmatch(before):
-            self.replace(append_literal(before, text), 0, end)
+            literal = text if self.ends_in_value(before) else line
+            self.replace(append_literal(before, literal), 0, end)
         elif "\n" not in line:
             self.replace(line, start, end)
             if line != text and not (is_alone and self.receive_script):
@@ -193,6 +203,7 @@ class PromptLine(Horizontal):
         *,
         value: str = "",
         complete: Completer = _no_completion,
+        ends_in_value: Callable[[str], bool] = _never,
         restore: str | None = None,
         keeps_spaces: bool = False,
     ) -> None:
@@ -211,6 +222,7 @@ class PromptLine(Horizontal):
         self.query_one("#prompt-label", Static).update(label)
         field = self.query_one(TextField)
         field.set_completer(complete)
+        field.ends_in_value = ends_in_value
         field.receive_script = self._submit_script if label == COMMAND_LABEL else None
         self._set_text(value)
         self._set_open(True)

@@ -10,6 +10,8 @@ from textual.widgets import Input
 from kvctl.extensions.lab.puzzles.attempt import Attempt
 from kvctl.extensions.lab.puzzles.progress import PuzzleProgress
 from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl.extensions.lab.tui.puzzle_app import create_puzzle_app
 from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_app, run_dashboard
@@ -66,7 +68,7 @@ def test_a_one_line_field_accepts_one_line_and_rejects_more() -> None:
         assert (field.value, dashboard.cluster.calls) == ("kill n2", [])
         assert len(notices()) == 1, "a command's line end needs no notice"
         await paste(dashboard, "space", "n3\n")
-        assert field.value == r"kill n2 $'n3\n'", "an argument keeps its line break"
+        assert field.value == "kill n2 n3"
         await dashboard.press("escape", "colon", *"kvctl")
         await paste(dashboard, "space", "kill n2\n")
         assert field.value == "kvctl kill n2" and "without its line break" in notices()[-1]
@@ -107,3 +109,35 @@ def test_the_lab_runs_pasted_steps_and_has_keys_for_get_and_the_next_puzzle(tmp_
 
     run_app(scenario, app)
     assert app.chosen_puzzle is not None and app.chosen_puzzle.name == second.name
+
+
+PASTES = {
+    "del ": "del a",
+    "get --via n1 ": "get --via n1 a",
+    "put ": "put a",
+    "put -w 2 '": "put -w 2 'a",
+    "put k v --via ": "put k v --via a",
+    "set add s ": "set add s a",
+    "put k ": r"put k $'a\n'",
+    "put -w 2 k $'": r"put -w 2 k $'a\n",
+    "put -- -k ": r"put -- -k $'a\n'",
+    "del k --if-value ": r"del k --if-value $'a\n'",
+}
+"""The text at the prompt before and after a line is pasted with its line break."""
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("in_lab", [False, True])
+def test_only_a_value_keeps_a_pasted_line_break(in_lab: bool) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for before, after in PASTES.items():
+            dashboard.app.open_command_prompt(before)
+            dashboard.app.post_message(Paste("a\r\n"))
+            await dashboard.settle()
+            assert dashboard.app.query_one("#prompt-input", Input).value == after
+            await dashboard.press("escape")
+
+    if in_lab:
+        run_app(scenario, LabApp(Run(), paints_per_s=0))
+    else:
+        run_dashboard(scenario, *busy_cluster())

@@ -11,7 +11,7 @@ from kvctl.dashboard.command_line import parse_command
 from kvctl.dashboard.export import create_file
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import BAD, OK
-from kvctl.extensions.lab.steps.grammar import STEPS
+from kvctl.extensions.lab.steps.grammar import STEPS, parse_step
 from kvctl.extensions.lab.steps.in_flight import quote_arg
 from kvctl.extensions.lab.steps.session import Run
 from kvctl.extensions.lab.tui.mode import LabMode
@@ -54,6 +54,12 @@ class LabInterpreter:
         choices: Iterable[str] = self._lab.cluster.hosts if before else (*STEPS, "inspect", "save")
         completion = next((choice for choice in choices if word and choice.startswith(word)), "")
         return f"{before} {completion}".lstrip() if completion else ""
+
+    def values_of(self, words: list[str]) -> Sequence[str]:
+        """Return the words that are values. Raise `InvalidRequestError` for a malformed command."""
+        _, args = parse_step(" ".join(map(quote_arg, words)))
+        written = {"put": args.positional[1:], "fill": args.positional[2:]}.get(words[0], ())
+        return (*written, args.options.get("if-value", ""))
 
     def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
         """Handle a typed step, page name, mode command, `inspect KEY`, `save FILE` or `quit`."""
