@@ -15,8 +15,9 @@ Suggested reading order:
 * `stall_watchdog`: marks the screen as out of date when drawing stops.
 * `terminal_app`: adapts the application to its terminal. `termination` turns signals and a closed
   terminal into a normal quit. `terminal_encoding` handles terminals that do not use UTF-8, and
-  `terminal_size` follows the size of the window. `pasting` keeps pasted text intact, and
-  `browser_input` parses the input of a browser's terminal.
+  `terminal_size` follows the size of the window. `pasting` keeps pasted text intact,
+  `input_parser` ignores unreadable escape sequences, and `browser_input` parses the input of a
+  browser's terminal.
 * `exit_report`: what every way of ending guarantees, and the notices about work in progress.
 * `guarded_app`: keeps the application running after a bug in a widget. `defects` describes the bug
   and saves its traceback.
@@ -29,7 +30,8 @@ Suggested reading order:
 * `pages`: one class per page, built from `widgets`. `model` and `charts` hold the logic that can be
   tested without a terminal.
 * `command_line`: parsing and completion of the commands typed after a colon. `command_interpreter`
-  runs them, and `pasted_commands` runs several in order.
+  runs them, and `pasted_commands` runs several in order. `value_position` tells whether pasted
+  text goes into a value.
 * `dialogs`: menus, confirmation, help, the partition and link dialogs, and the value editor.
 * `key_browser` and `traffic`: the key browser and the background traffic, which use the engine.
 * `slow_motion`: the dashboard's lease on slow motion, and the tip that offers it.

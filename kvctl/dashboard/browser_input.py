@@ -6,16 +6,16 @@ report or paste, or the text that an input method has composed.
 
 from collections.abc import Iterable
 
-from textual._xterm_parser import XTermParser
 from textual.events import Key, Paste
 from textual.message import Message
 
+from kvctl.dashboard.input_parser import InputParser
 from kvctl.dashboard.pasting import PASTE_END, PASTE_START
 
 _ESCAPE = "\x1b"
 
 
-class BrowserInputParser(XTermParser):
+class BrowserInputParser(InputParser):
     """A parser that must be fed one message at a time."""
 
     def feed(self, data: str) -> Iterable[Message]:

@@ -1,14 +1,16 @@
 """Tests for terminals that do not send or show UTF-8. The lab shares the dashboard's code."""
 
+import re
 import shutil
 import subprocess
 import sys
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from textual._xterm_parser import XTermParser
 
+from kvctl.dashboard.input_parser import InputParser
 from kvctl.dashboard.pasting import PASTE_END, PASTE_START, pasted_text
 from kvctl.dashboard.terminal_encoding import InputDecoder
 from tests.dashboard.end_to_end.terminal import Terminal
@@ -34,12 +36,39 @@ def test_no_key_is_lost_next_to_raw_bytes(encoding, chunks, text):
     assert "".join(map(InputDecoder(encoding).decode, chunks)) == text
 
 
-@pytest.mark.parametrize("split", [3, 5, 20, 1000])
-def test_text_from_an_input_method_arrives_as_its_characters(split):
-    text = "分布式键值存储系统"
-    sequence = f"\x1b[0;1;{':'.join(str(ord(character)) for character in text)}u".encode()
-    chunks = map(InputDecoder("utf-8").decode, (sequence[:split], sequence[split:]))
-    assert "".join(key.character for key in XTermParser().feed("".join(chunks))) == text
+UNREADABLE_KEYS = ("\x1b[1099::115;5u", "\x1b[97;1:3u", "\x1b[9999999u", "\x1b[55296u")
+NUMBERS = st.sampled_from(["", "0", "1", "48", "1099", "55296", "1114112", "9" * 12, "1:2", "::"])
+SEQUENCES = st.builds(
+    "\x1b[{}{}{}".format,
+    st.sampled_from(["", "<", "?"]),
+    st.lists(NUMBERS, max_size=5).map(";".join),
+    st.sampled_from([*"u~ARMmt", "$y"]),
+)
+
+
+@given(st.lists(SEQUENCES, min_size=1).map("".join))
+@example("\x1b[48;24;80;0;0t\x1b[<0;1;1M")
+@example("\x1b[55296u")
+def test_the_key_after_any_escape_sequence_arrives(sequences):
+    events = list(InputParser().feed(f"{sequences}\x1b[A"))
+    assert events[-1].key == "up"
+    assert not any("\ud800" in (getattr(event, "character", None) or "") for event in events)
+
+
+@pytest.mark.parametrize("sequence", UNREADABLE_KEYS)
+def test_an_unreadable_key_triggers_no_binding(sequence):
+    assert [event.key for event in InputParser().feed(f"{sequence}a")] == ["a"]
+
+
+@pytest.mark.ci
+def test_the_kitty_protocol_stays_off_and_its_keys_are_harmless(tmp_path):
+    with Terminal(["lab"], environment={"KVCTL_HOME": str(tmp_path)}) as terminal:
+        terminal.until(lambda text: "n3" in text)
+        terminal.press(f":put {''.join(UNREADABLE_KEYS)}чай tea\r")
+        terminal.until(lambda text: text.count("чай") > 1)
+        terminal.press("q")
+        assert terminal.wait_for_exit() == 0
+        assert re.findall(rb"\x1b\[>(\d+)u", terminal.output) == [b"0"]
 
 
 PASTED = ("a", "é", "\n", "\0", "\x1b", "\x1b[31m", "\x1b[M", "\x1b[201", PASTE_START)
