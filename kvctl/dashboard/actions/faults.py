@@ -28,10 +28,14 @@ def inject(view: ClusterView, line: CommandLine) -> Action:
     links = selector.resolve(tuple(view.nodes), view.node_groups)
     hosts = selector.resolve_hosts(tuple(view.nodes), view.node_groups)
     fault = new_fault(options, "new", selector.kind, links, hosts)
-    cut = fault.cuts and fault.node_links
-    summary = "partitioned the network" if cut else f"degraded {pluralize(len(links), 'link')}"
     if hosts:
         summary = f"{format_names(hosts)}: {format_effect(fault)}"
+    elif not (fault.cuts and fault.node_links):
+        summary = f"degraded {pluralize(len(links), 'link')}"
+    elif selector.kind == "link":
+        summary = f"cut {format_links(fault, view.nodes)}"
+    else:
+        summary = "partitioned the network"
 
     def perform(engine: "Engine") -> ActionResult:
         fault_id = NetworkFaults.of(engine).inject_fault(selector, options)

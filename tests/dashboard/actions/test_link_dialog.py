@@ -15,6 +15,7 @@ def test_the_form_injects_latency_and_loss_and_rejects_invalid_values() -> None:
         await dashboard.play(
             ("L enter", ("link", "n1<>*", {"delay_ms": 200}), "degraded 8 links"),
             ("U", ("heal", "f1"), "healed 1 fault"),
+            (":link n1>n3 --drop", ("link", "n1>n3", {"drop": True}), "cut n1>n3 (fault f1)"),
         )
         dashboard.cluster.calls.clear()
         await dashboard.press("L", "down", "9", "s", "enter")

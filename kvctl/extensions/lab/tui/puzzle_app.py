@@ -4,6 +4,7 @@ from rich.text import Text
 
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.painter import PAINTS_PER_S
+from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
 from kvctl.errors import ExitCode
 from kvctl.extensions.lab.puzzles.attempt import Attempt
@@ -67,7 +68,8 @@ class PuzzleLabApp(LabApp):
                 self.chosen_puzzle = following
                 self.exit()
 
-        if self.lab.history and not self._attempt.goal_result.holds:
+        # The browser keeps the steps of every puzzle.
+        if self.lab.history and not (IN_BROWSER or self._attempt.goal_result.holds):
             question = "This puzzle is not solved yet. Discard your steps and open the next one?"
             self.push_screen(ConfirmDialog((), [question]), advance)
         else:

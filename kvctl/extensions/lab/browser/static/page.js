@@ -113,7 +113,8 @@ async function openFragment() {
     const source = await readSource(fragment, manifest.fileBytesMax);
     if (fragment === location.hash.slice(1)) request({ fragment, source });
   } catch (error) {
-    reject(`cannot open the link: ${error.message}`, "download the file, and open it here");
+    const hint = error.hint ?? "check the link, or ask its author for a new one";
+    reject(`cannot open the link: ${error.message}`, hint);
   }
 }
 

@@ -38,7 +38,8 @@ export async function readSource(fragment, bytesMax) {
   const url = new URL(name, location);
   const signal = AbortSignal.timeout(FETCH_TIMEOUT_MS);
   const response = await fetch(url, { cache: "no-cache", signal }).catch(() => {
-    throw new Error(`${url} is unreachable, or does not allow cross-origin requests`);
+    const error = new Error(`${url} is unreachable, or does not allow cross-origin requests`);
+    throw Object.assign(error, { hint: "download the file, and open it here" });
   });
   if (!response.ok) throw new Error(`${url} returned HTTP ${response.status}`);
   const fileName = decodeURIComponent(url.pathname.split("/").pop());
