@@ -247,7 +247,7 @@ def test_the_page_accepts_the_mouse_pasting_resizing_and_bad_links(
 
         for fragment, error in {
             "puzzle=<img>": "unknown puzzle '<img>'",
-            "puzzle=missing.lab": "HTTP 404",
+            "puzzle=missing.lab": "HTTP 404 hint: check the link",
             "puzzle=../index.html": "of index.html",
             "script=packages.zst": "larger than 256 KiB",
             "script=a.lab&data=A": "missing or corrupt",
@@ -319,5 +319,45 @@ def test_the_screen_is_redrawn_if_the_window_shrinks_and_grows_back(
         for text in ("LIVE", "> put cart apples", "9:lab"):
             await tab.shows(text)
         await browser.call("Emulation.clearDeviceMetricsOverride")
+
+    browse(scenario)
+
+
+def test_the_pages_follow_the_steps_of_an_example(browse: Browse, url: str) -> None:
+    async def scenario(browser: Browser) -> None:
+        tab = LabTab(browser)
+        await browser.open(f"{url}/lab/#script=siblings")
+        await tab.shows("siblings: step 0 of")
+        await tab.press(*["ArrowRight"] * 8, "3")
+        await tab.shows("siblings: step 8 of")
+        await tab.shows("=bread")
+        for button, step in (("Next", 9), ("Back", 8)):
+            await tab.click(button)
+            await tab.shows(f"siblings: step {step} of")
+            await tab.shows("=bread")
+        await tab.press("m", *":settle", "Enter")
+        await tab.shows("no keys have siblings")
+
+        await browser.evaluate("location.hash = 'script=hint'")
+        await tab.shows("hint: step 0 of")
+        await tab.press(*["ArrowRight"] * 5, "1")
+        await tab.shows("n4 for n2")
+
+    browse(scenario)
+
+
+def test_the_next_puzzle_opens_at_once_because_the_steps_are_kept(browse: Browse, url: str) -> None:
+    async def scenario(browser: Browser) -> None:
+        tab = LabTab(browser)
+        await browser.open(f"{url}/lab/#puzzle=old-value")
+        await tab.shows("Not solved yet")
+        await tab.press(*":put ")
+        await tab.paste("cart\n")
+        await tab.press(*" apples", "Enter")
+        await tab.shows("> put cart apples")
+        await tab.click("Next puzzle")
+        await tab.shows("siblings(cart) > 1")
+        await browser.evaluate("location.hash = 'puzzle=old-value'")
+        await tab.shows("> put cart apples")
 
     browse(scenario)

@@ -58,6 +58,8 @@ class ClientLog:
         """Replies by request ID."""
         self.stored: dict[bytes, list[bytes]] = {}
         """Every encoded record that any node has committed, by key."""
+        self.fallbacks: dict[tuple[int, str], dict[str, str]] = {}
+        """For each put's ID and coordinator, the primary that each contacted fallback replaces."""
         self._first_attempts: dict[int, int] = {}
         """For each request ID, the index of its first attempt. Retries of a put share one entry."""
         self.logical_time = 0
@@ -86,6 +88,12 @@ class ClientLog:
         index = self._first_attempts[request_id]
         self.requests[index] = self.requests[index]._replace(node=node)
         return self.requests[index]
+
+    def on_fallback(self, request_id: int, coordinator: str, fallback: str, primary: str) -> None:
+        """Record that a coordinator sent a write to a fallback node."""
+        if request_id in self._first_attempts:
+            request = self.requests[self._first_attempts[request_id]].request
+            self.fallbacks.setdefault((request.id, coordinator), {})[fallback] = primary
 
     def on_reply(self, reply: ClientReply, at_ms: int) -> None:
         """Record a reply. A later reply can replace a failure, but never a success."""

@@ -56,7 +56,7 @@ from kvctl_node.protocol.events import (
     SiblingsSettled,
 )
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link, LinkFault
-from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
+from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage, ReplicaPut
 from kvctl_node.protocol.primary_quorums import count_shortfall
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import partition_of
@@ -290,6 +290,10 @@ class TracedCluster(SimulatedCluster):
         Return False instead if the message belongs to a group that is delivered automatically.
         """
         [message] = frame.messages
+        if isinstance(message, ReplicaPut) and message.stands_for:
+            for _, request in self.pending_requests.values():
+                if isinstance(request, ClientPut) and request.key == message.key:
+                    self.log.on_fallback(request.id, frame.sender, receiver, message.stands_for)
         if KINDS[type(message)].group in self.auto_groups:
             return False
         flight = InFlightMessage(

@@ -122,15 +122,19 @@ def _operation_observation(
     op = "get"
     if isinstance(request, ClientPut):
         op = "del" if request.value is None else "put"
+    answered, hinted = acknowledging_nodes(reply), {}
+    if isinstance(reply, PutDone):  # The reply omits a fallback node that had yet to acknowledge.
+        hinted = cluster.log.fallbacks.get((request.id, reply.coordinator), {}) | reply.hinted
     return OperationObservation(
         logged_reply.at_ms,
         op,
         format_bytes(request.key),
         "" if isinstance(reply, Failed) else reply.coordinator,
-        acknowledging_nodes(reply),
-        reply.hinted if isinstance(reply, PutDone) else {},
+        answered,
+        hinted,
         describe_outcome(reply),
         logged_reply.at_ms - logged.at_ms,
+        asked=tuple(dict.fromkeys((*answered, *hinted))),
         partition=cluster.ring.partition_of(request.key),
     )
 

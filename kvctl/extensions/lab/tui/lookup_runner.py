@@ -15,6 +15,10 @@ class InlineLookupRunner:
 
     async def look_up(self, page: Page) -> None:
         """Run the page's lookup, if one is due, and pass the result to the page."""
+        self.look_up_now(page)
+
+    def look_up_now(self, page: Page) -> None:
+        """Do the same without yielding, so that no frame can be drawn before the result."""
         lookup = page.lookup(self._monitor.view)
         if lookup is None or not page.is_attached:
             return

@@ -19,12 +19,14 @@ from kvctl.extensions.lab.steps.session import Run, StepResult
 from kvctl.extensions.lab.tui.cluster_view import LabFeed
 from kvctl.extensions.lab.tui.diagram import entry_style
 from kvctl.extensions.lab.tui.guide import GuidePane
+from kvctl.extensions.lab.tui.lookup_runner import InlineLookupRunner
 from kvctl.extensions.lab.tui.lookups import LabLookups
 from kvctl.extensions.lab.tui.mode import LabMode
 from kvctl.extensions.lab.tui.page import LabPage
 from kvctl.extensions.lab.tui.precompute import UndoPrecomputer
 from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
+from kvctl_node.advice import command_arguments
 from kvctl_node.errors import StoreError
 
 
@@ -70,9 +72,12 @@ class StepRunner:
         self.precomputer.on_step()
         self._feed.publish()
         for page in self._app.query(Page):
+            page.invalidate_lookup()  # Its interval never ends, because time stands still.
             page.revision += 1
         is_on_lab_page = self._app.page.NAME == LabPage.NAME  # Its history shows the same text.
         self._app.status.show("" if is_on_lab_page else notice, style)
+        self._app.paint()  # A lookup can depend on the row under the cursor.
+        InlineLookupRunner(self._app.monitor, self._lookups).look_up_now(self._app.page)
         self._app.paint()
 
     def show_guide(self) -> None:
@@ -145,7 +150,7 @@ class StepRunner:
             case ("resolve", key, "--pick" | "--value" as rule, choice) if (
                 step := self._resolution_step(key, rule, choice)
             ):
-                self.try_take(step)
+                action.on_done(self.try_take(step))
             case () | ("resolve", *_):
                 hint = "type `:put KEY VALUE` to replace the siblings with a new value"
                 self._app.status.show("write the key again to resolve its siblings", DIM, hint)
@@ -167,9 +172,8 @@ class StepRunner:
                 return ""
             value = versions[choice].value
         if value is None:
-            return f"del {quote_arg(key)}"
-        is_one_word = value.isprintable() and not value.startswith("-")
-        return f"put {quote_arg(key)} {quote_arg(value)}" if is_one_word else ""
+            return " ".join(map(quote_arg, command_arguments("del", [key])))
+        return " ".join(map(quote_arg, command_arguments("put", [key, value])))
 
     def finish(self, announce: OnProgress) -> Sequence[ExitNotice]:
         """Return no warnings, because a step never outlasts its key press."""
