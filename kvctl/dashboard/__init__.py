@@ -33,6 +33,7 @@ Suggested reading order:
   runs them, and `pasted_commands` runs several in order. `value_position` tells whether pasted
   text goes into a value.
 * `dialogs`: menus, confirmation, help, the partition and link dialogs, and the value editor.
+* `edits`: the drafts of both value editors, which last until they are saved or discarded.
 * `key_browser` and `traffic`: the key browser and the background traffic, which use the engine.
 * `slow_motion`: the dashboard's lease on slow motion, and the tip that offers it.
 * `node_queries`: on-demand queries for data that only one page needs. `lookup_runner` schedules

@@ -36,6 +36,7 @@ from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.defects import DefectError
 from kvctl.dashboard.dialogs.common import EndDemoDialog
+from kvctl.dashboard.edits import Edits
 from kvctl.dashboard.exit_report import ExitReport
 from kvctl.dashboard.export import copy_rows, save_screenshot
 from kvctl.dashboard.feed_consumer import FeedMonitor
@@ -293,7 +294,8 @@ class KvctlApp(TerminalApp):
             self.run_essential_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
             self.set_interval(POLL_INTERVAL_S, self.slow_motion.poll)
             if self.exit_report is not None:
-                show_saved = partial(self.exit_report.show_saved, self, self.key_browser.adopt)
+                adopt = None if self.actions.is_read_only else self.key_browser.adopt
+                show_saved = partial(self.exit_report.show_saved, self, adopt)
                 self.set_interval(POLL_INTERVAL_S, show_saved)
         if self.starts_in_slow_motion:
             self.run_worker(self.slow_motion.start(), name="slow motion")
@@ -308,7 +310,7 @@ class KvctlApp(TerminalApp):
         """Finish the actions, then delete the traffic's keys, which may need restarted nodes."""
         report, advice = self.exit_report, self.status.shell.advice
         announce = report.announce if report else lambda _: None
-        left = [*self.actions.finish(announce), *self.key_browser.edits.finish(announce)]
+        left = [*self.actions.finish(announce), *self.edits.finish(announce)]
         left += (*self._pasted_commands.finish(), *self.traffic.finish())
         if report is not None:
             report.deliver([replace(item, hint=advice(item.hint)) for item in left])
@@ -394,6 +396,11 @@ class KvctlApp(TerminalApp):
     def page(self) -> Page:
         """The current page."""
         return self.navigator.page
+
+    @property
+    def edits(self) -> Edits:
+        """The unsaved edits."""
+        return self.key_browser.edits
 
     @property
     def can_start_traffic(self) -> bool:

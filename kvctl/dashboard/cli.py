@@ -164,7 +164,7 @@ def _serve(run: Invocation, options: DashboardOptions, command: str, cluster: st
         )
     finally:
         report = _exit_report(run, cluster)
-        report.deliver(report.take_saved())
+        report.deliver(report.take_saved(leaves_drafts=not options.writable))
 
 
 def _restart_command(options: DashboardOptions, cluster: str) -> str:

@@ -44,7 +44,7 @@ _STANDARD_ERROR = 2
 
 
 class Draft(msgspec.Struct, frozen=True):
-    """The contents of the key browser's editor."""
+    """The contents of a value editor."""
 
     key: str
     text: str
@@ -96,10 +96,11 @@ class ExitReport:
             name = f"{time.time_ns()}-{os.getpid()}{_TAB_SEPARATOR}{self._tab}.json"
             write_private_file(self._folder / name, msgspec.json.encode(notices))
 
-    def take_saved(self) -> list[ExitNotice]:
+    def take_saved(self, *, leaves_drafts: bool = False) -> list[ExitNotice]:
         """Return the saved warnings and recent successes, oldest first, and delete the files.
 
-        The notices of another tab stay while that tab may be reloading.
+        The notices of another tab stay while that tab may be reloading. With `leaves_drafts`,
+        those that include a draft stay for a dashboard that can save it.
         """
         notices: list[ExitNotice] = []
         for path in sorted(self._folder.glob("*.json")) if self._folder else ():
@@ -109,21 +110,28 @@ class ExitReport:
                 if is_foreign and saved_s > max(self._began_s, time.time() - RELOAD_S):
                     continue
                 is_recent = time.time() - saved_s < SUCCESS_KEPT_S
-                content = path.read_bytes()
+                try:
+                    saved = msgspec.json.decode(path.read_bytes(), type=list[ExitNotice])
+                except msgspec.DecodeError:
+                    path.unlink()  # Report it only once.
+                    raise
+                if leaves_drafts and any(notice.draft for notice in saved):
+                    continue
                 path.unlink()
-                saved = msgspec.json.decode(content, type=list[ExitNotice])
                 notices += (notice for notice in saved if is_recent or not notice.is_success)
         return notices
 
-    def show_saved(self, app: App[None], adopt: Callable[[Draft], str]) -> None:
+    def show_saved(self, app: App[None], adopt: Callable[[Draft, str], None] | None) -> None:
         """Show how an earlier dashboard's work ended. After a reload, it ends beside `app`.
 
-        `adopt` receives each draft, and returns the hint to show with it.
+        `adopt` receives each draft with its message. It is None if `app` is read-only.
         """
-        for notice in self.take_saved():
-            hint = notice.hint if notice.draft is None else adopt(notice.draft)
+        for notice in self.take_saved(leaves_drafts=adopt is None):
+            if adopt is not None and notice.draft is not None:
+                adopt(notice.draft, notice.message)
+                continue
             app.notify(
-                stabilize_width("; ".join(filter(None, (notice.message, hint)))),
+                stabilize_width("; ".join(filter(None, (notice.message, notice.hint)))),
                 title="from an earlier dashboard",
                 severity="information" if notice.is_success else "warning",
                 timeout=SUCCESS_SHOWN_S if notice.is_success else WARNING_SHOWN_S,

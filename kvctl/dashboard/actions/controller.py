@@ -36,7 +36,6 @@ from kvctl.dashboard.exit_report import ExitNotice
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.model.outage_level import OUTAGE_ERRORS, Outage, outage_level
 from kvctl.dashboard.model.partition_detection import explain_timeout
-from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
@@ -278,8 +277,6 @@ class EngineActionRunner:
         except Exception as exception:  # noqa: BLE001 - reported to the user
             error = as_store_error(exception)
             explain_timeout(error, view_at_start, self._monitor.view)
-            for page in self._app.query(Page):
-                page.on_refused(action)
             if undoes is None:
                 self._report_failure(error)
             else:

@@ -3,11 +3,13 @@
 import unicodedata
 from typing import ClassVar
 
+from msgspec.structs import replace
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Vertical
 
+from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
@@ -31,12 +33,20 @@ class EditDialog(Dialog[str | None]):
         Binding("escape", "dismiss(None)", "cancel", priority=True),
         Binding("ctrl+s", "write", "write", priority=True),
     ]
-    HINTS = key_hints(("ctrl+s", "save"), ("escape", "cancel"))
 
-    def __init__(self, key: str, text: str) -> None:
+    def __init__(self, draft: Draft, *, is_resumed: bool) -> None:
         super().__init__()
+        self._initial, key = draft, draft.key
         self._title = f"Edit the value of {truncate_middle(stabilize_width(key), KEY_WIDTH_MAX)}"
-        self._area = ValueArea(text)
+        if is_resumed:
+            self._title += " (unsaved edit)"
+        self._keys = [("ctrl+s", "save"), ("escape", "discard" if is_resumed else "cancel")]
+        self._area = ValueArea(draft.text)
+
+    @property
+    def draft(self) -> Draft:
+        """The contents as typed, also once the dialog has closed."""
+        return replace(self._initial, text=self._area.value)
 
     def compose(self) -> ComposeResult:
         with Vertical():
@@ -44,7 +54,7 @@ class EditDialog(Dialog[str | None]):
             yield self._area
             yield WrappedText(id="placeholder-note")
             yield from self.extra_fields()
-            yield WrappedText(self.HINTS, id="ways-out")
+            yield WrappedText(key_hints(*self._keys), id="ways-out")
 
     def extra_fields(self) -> ComposeResult:
         """Return the widgets to show below the value."""
@@ -72,10 +82,10 @@ class EditDialog(Dialog[str | None]):
         return True
 
     def show_warning(self, message: str) -> None:
-        self.query_one("#ways-out", WrappedText).show(Text(message, WARN), self.HINTS)
+        self.query_one("#ways-out", WrappedText).show(Text(message, WARN), key_hints(*self._keys))
 
     def withdraw_warning(self) -> None:
-        self.query_one("#ways-out", WrappedText).show(self.HINTS)
+        self.query_one("#ways-out", WrappedText).show(key_hints(*self._keys))
 
     def action_write(self) -> None:
         self.dismiss(self._area.value)

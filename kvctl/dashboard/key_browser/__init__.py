@@ -3,6 +3,5 @@
 * `requests`: the blocking requests, including the paged scan.
 * `rows` and `details`: the list's rows, and the description of one key.
 * `dialog`: the user interface, which `launch` opens. `editor` edits a value and its TTL.
-* `edits`: keeps unsaved edits and follows writes, also after the dialog has closed.
 * `typed_edits`: turns an edit of a counter or a set into updates.
 """

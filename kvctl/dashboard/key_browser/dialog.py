@@ -20,13 +20,13 @@ from kvctl.dashboard.actions.action import abbreviate
 from kvctl.dashboard.actions.controller import RECOVERED
 from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.edits import UNCHANGED, Edit, Edits, Write
 from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.export import send_to_clipboard
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.key_browser import typed_edits
 from kvctl.dashboard.key_browser.details import describe_key, describe_new_expiry, format_time_left
 from kvctl.dashboard.key_browser.editor import KeyEditor, editable_text, first_value
-from kvctl.dashboard.key_browser.edits import UNCHANGED, Edit, Edits, Write
 from kvctl.dashboard.key_browser.requests import (
     KeyDetails,
     KeyEntry,
@@ -349,19 +349,22 @@ class KeyBrowser(Dialog[BrowserPosition]):
         return await self._call(self._store.read, key)
 
     async def _edit(self, key: str) -> None:
-        seen, unsaved = await self._current_versions(key), self._edits.unsaved.get(key)
-        base = seen if seen.type in typed_edits.HELP else None
-        initial = unsaved or Edit(Draft(key, editable_text(seen), "", first_value(seen)), base)
-        if initial.base is None or initial.base.type != seen.type:
-            initial = initial._replace(base=base)
-        edit = await self._run_editor(initial, seen, is_resumed=unsaved is not None)
-        if edit is None:
-            self._edits.unsaved.pop(key, None)
-            return
-        self._edits.unsaved[key] = edit
-        question = self._question_before_saving(edit, seen)
+        if (unsaved := self._edits.unsaved.get(key)) is None:
+            seen = await self._current_versions(key)
+            base = seen if seen.type in typed_edits.HELP else None
+            initial = Edit(Draft(key, editable_text(seen), "", first_value(seen)), base)
+            if edit := await self._run_editor(initial, seen.expires_ms):
+                await self._save(edit, seen)
+        elif edit := await self._run_editor(unsaved, None):  # Only the save needs a quorum.
+            await self._save(edit, await self._current_versions(key))
+
+    async def _save(self, edit: Edit, seen: GetResult) -> None:
+        key, question = edit.draft.key, self._question_before_saving(edit, seen)
         if question and not await self._confirm((), question, seen):
             return
+        if edit.data_type != seen.type:
+            base = seen if seen.type in typed_edits.HELP else None
+            edit = self._edits.unsaved[key] = edit._replace(base=base)
         ttl_s = parse_ttl_field(edit.draft.ttl)
         expiry = describe_new_expiry(seen, ttl_s, self._cluster_now_ms)
         await self._write(
@@ -375,25 +378,23 @@ class KeyBrowser(Dialog[BrowserPosition]):
             return f"The new value replaces all {len(seen.siblings)} siblings:"
         is_shown = self._details is not None and self._details.result is seen
         is_known = first_value(seen) in (edit.draft.original, edit.draft.text.encode())
-        if is_shown or is_known or edit.base is not None or not seen.found:
+        is_same_type = edit.data_type == seen.type
+        if not seen.found or (is_same_type and (is_shown or is_known or edit.base is not None)):
             return ""
         return "The key has changed since this edit began. The new value replaces:"
 
-    async def _run_editor(self, initial: Edit, seen: GetResult, *, is_resumed: bool) -> Edit | None:
+    async def _run_editor(self, initial: Edit, expires_ms: int | None) -> Edit | None:
         """Return the edit that the user wants to save, or None if it was discarded."""
-        expires_ms = seen.expires_ms
         left = None if expires_ms is None else format_time_left(expires_ms, self._cluster_now_ms)
+        is_resumed = initial.draft.key in self._edits.unsaved
         editor = KeyEditor(
-            initial.draft, time_left=left, data_type=seen.type or "value", is_resumed=is_resumed
+            initial.draft, time_left=left, data_type=initial.data_type, is_resumed=is_resumed
         )
-
-        def read() -> Edit:
-            return initial._replace(draft=editor.draft)
-
-        self._edits.read_editor = lambda: None if editor.draft == initial.draft else read()
-        is_saved = await self._show(editor) is not None
-        self._edits.read_editor = lambda: None
-        return read() if is_saved else None
+        closed = asyncio.Future[Edit | None]()
+        self._report()
+        self._edits.open_editor(editor, initial, closed.set_result)
+        self._is_ready.set()
+        return await asyncio.shield(closed)
 
     async def _delete(self, key: str) -> None:
         seen = await self._current_versions(key)

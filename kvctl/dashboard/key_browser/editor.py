@@ -14,7 +14,6 @@ from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.key_browser import typed_edits
 from kvctl.dashboard.key_browser.requests import NO_TTL, parse_ttl_field
 from kvctl.dashboard.widgets.glyphs import DIM
-from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl_node.advice import Advice
@@ -42,15 +41,10 @@ class KeyEditor(EditDialog):
         is_resumed: bool = False,
     ) -> None:
         """Create the editor. `time_left` is the stored value's remaining TTL, if it has one."""
-        super().__init__(draft.key, draft.text)
-        self._initial = draft
+        super().__init__(draft, is_resumed=is_resumed)
         self._data_type = data_type
-        hints = [("ctrl+s", "save"), ("escape", "discard" if is_resumed else "cancel")]
         if data_type not in typed_edits.HELP:
-            hints.append(("tab", "value/TTL"))
-        self.HINTS = key_hints(*hints)
-        if is_resumed:
-            self._title += " (unsaved edit)"
+            self._keys.append(("tab", "value/TTL"))
         self._ttl = TextField(value=draft.ttl, placeholder=time_left or NO_TTL, compact=True)
         self._ttl_help = "e.g. 30s or 2h" + (
             f"; empty keeps it, `{NO_TTL}` removes it" if time_left else ""
@@ -59,7 +53,7 @@ class KeyEditor(EditDialog):
     @property
     def draft(self) -> Draft:
         """The value and the TTL as typed, also once the dialog has closed."""
-        return replace(self._initial, text=self._area.value, ttl=self._ttl.value)
+        return replace(super().draft, ttl=self._ttl.value)
 
     def extra_fields(self) -> ComposeResult:
         if help_text := typed_edits.HELP.get(self._data_type):

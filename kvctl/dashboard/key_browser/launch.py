@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 from textual.app import App
 
+from kvctl.dashboard.edits import CONTINUE_HINT, Edits
 from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.feed_consumer import FeedMonitor
-from kvctl.dashboard.key_browser.edits import Edits
 from kvctl.dashboard.key_opener import KeyOpener
 from kvctl.dashboard.status_messages import StatusReporter
-from kvctl.dashboard.widgets.glyphs import DIM
+from kvctl.dashboard.widgets.glyphs import DIM, WARN
 
 if TYPE_CHECKING:
     from kvctl.dashboard.key_browser.dialog import BrowserPosition
@@ -41,12 +41,11 @@ class BrowserLauncher:
         self._read_only = read_only
         self.edits = Edits(app)
 
-    def adopt(self, draft: Draft) -> str:
-        """Keep an earlier dashboard's draft if it can be saved here, and say how to continue."""
-        if self._read_only:
-            return ""
+    def adopt(self, draft: Draft, message: str) -> None:
+        """Keep an earlier dashboard's draft, and show `message` until it is saved or discarded."""
         self.edits.adopt(draft)
-        return "press b, then u to continue it"
+        self._status.show(message, WARN, CONTINUE_HINT, sticky=True)
+        self._status.withdraw_when_over(lambda: draft.key in self.edits.unsaved)
 
     def open(self, position: "BrowserPosition | None" = None) -> None:
         """Show the key browser, or explain that there is no cluster to browse."""

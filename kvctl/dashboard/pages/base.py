@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from kvctl.dashboard.actions.action import Action
     from kvctl.dashboard.actions.context_menu import Menu
     from kvctl.dashboard.defects import DefectError
+    from kvctl.dashboard.edits import Edits
     from kvctl.dashboard.model.explanations import Explanation
     from kvctl.dashboard.node_queries import Lookups
     from kvctl.dashboard.widgets.narration_pane import Narration
@@ -51,6 +52,10 @@ class PageHost(Protocol):
     view: ClusterView
     page: Page
     narration: Narration | None
+
+    @property
+    def edits(self) -> "Edits":
+        """The unsaved edits."""
 
     @property
     def can_start_traffic(self) -> bool:
@@ -172,9 +177,6 @@ class Page(Container):
 
     def reset_lookups(self) -> None:
         """Discard cached lookup results, because the dashboard shows a different cluster."""
-
-    def on_refused(self, action: "Action") -> None:
-        """Handle an action that failed or only partly completed."""
 
     def on_fixed_table_cursor_moved(self) -> None:
         """Repaint, because much of a page depends on the row under the cursor."""

@@ -16,6 +16,8 @@ from kvctl.dashboard.actions import resolve as settling
 from kvctl.dashboard.actions.action import Action, abbreviate
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem, conflict_menu_items, key_menu_items
 from kvctl.dashboard.dialogs.edit import EditDialog
+from kvctl.dashboard.edits import CONTINUE_HINT, Edit
+from kvctl.dashboard.exit_report import Draft
 from kvctl.dashboard.model.explanations import Explanation, explain_siblings
 from kvctl.dashboard.model.sibling_clocks import (
     PROMPT_RESCAN_KEYS_MAX,
@@ -102,10 +104,6 @@ class ConflictsPage(Page):
         self._keys: dict[str, KeyConflict] = {}
         self._divergent: dict[str, KeyConflict] = {}
         self._marked: frozenset[str] = frozenset()
-        self._drafts: dict[str, str] = {}
-        """Edited text whose write failed, by key. It is kept as long as the key has siblings."""
-        self._edited: tuple[Action, str, str] | None = None
-        """The action, key and text of the last edit."""
         self._row_inputs: tuple[object, ...] = ()
         """The inputs of the current rows, kept to avoid rebuilding thousands of rows per paint."""
         self._rows: list[tuple[Row, int]] = []
@@ -152,9 +150,8 @@ class ConflictsPage(Page):
         self.revision += 1
 
     def reset_lookups(self) -> None:
-        """Discard drafts and errors, and make a new scan due."""
+        """Discard errors, and make a new scan due."""
         self.invalidate_lookup()
-        self._drafts.clear()
         self._failure = ""
 
     def action_look(self) -> None:
@@ -211,10 +208,6 @@ class ConflictsPage(Page):
             self._row_inputs = inputs
             self._keys = {} if scan is None else {conflict.key: conflict for conflict in scan.keys}
             self._marked &= self._keys.keys()
-            # An outage can hide a key, and the past may not have it yet.
-            if scan is not None and not (scan.gaps or scan.has_more or context.rewound_ms):
-                for resolved in self._drafts.keys() - self._keys.keys():
-                    del self._drafts[resolved]
             self._divergent = {item.key: item for item in unlisted_divergent_keys(context.view)}
             listed = heapq.merge(self._keys.items(), sorted(self._divergent.items()))
             self._rows = [
@@ -435,23 +428,22 @@ class ConflictsPage(Page):
             )
             return
 
-        def on_text(edited: str | None) -> None:
-            if edited is None:
+        edits = self.host.edits
+        unsaved = edits.unsaved.get(conflict.key)
+        if unsaved is not None and (unsaved.draft.ttl or unsaved.base is not None):
+            self.show_message("this key's unsaved edit needs the key browser", CONTINUE_HINT)
+            return
+
+        def on_close(edit: Edit | None) -> None:
+            if edit is None:
                 self.show_message(f"edit canceled; {abbreviate(conflict.key)} is unchanged")
             else:
-                self._drafts.pop(conflict.key, None)
-                action = settling.replace_siblings(conflict, edited)
-                self._edited = (action, conflict.key, edited)
-                self.host.submit_action(action)
+                action = settling.replace_siblings(conflict, edit.draft.text)
+                self.host.submit_action(edits.saving(edit, action))
 
-        text = self._drafts.get(conflict.key, settling.merged_text(conflict))
-        self.app.push_screen(EditDialog(conflict.key, text), on_text)
-
-    def on_refused(self, action: Action) -> None:
-        """Save the text of a failed edit as a draft for the next attempt."""
-        if self._edited is not None and self._edited[0] is action:
-            _, key, text = self._edited
-            self._drafts[key] = text
+        initial = unsaved or Edit(Draft(conflict.key, settling.merged_text(conflict), "", b""))
+        editor = EditDialog(initial.draft, is_resumed=unsaved is not None)
+        edits.open_editor(editor, initial, on_close)
 
 
 def _is_text(conflict: KeyConflict) -> bool:

@@ -1,5 +1,7 @@
 """Tests for the value editor, which must save exactly the text that it holds."""
 
+from unittest.mock import Mock
+
 import pytest
 from textual.events import Paste
 
@@ -78,8 +80,25 @@ def test_a_failed_edit_survives_a_scan_that_an_outage_leaves_incomplete() -> Non
         await open_editor(dashboard, "old")
         dashboard.cluster.error = UnavailableError("no quorum")
         await dashboard.play(("x ctrl+s", None, "no quorum"))
+        assert "your edit was kept" in dashboard.text
         await dashboard.observe(ConflictScan(NOW_MS + 1, (), gaps="9 ranges have no quorum"))
         await open_editor(dashboard, "old", 2)
-        assert "xold" in dashboard.text
+        assert "xold" in dashboard.text and "(unsaved edit)" in dashboard.text
+        dashboard.cluster.error = None
+        await dashboard.play(("ctrl+s", ("put", "k", b"xold"), "resolved the siblings"))
+        assert not dashboard.app.edits.unsaved
 
     run_dashboard(scenario, *busy_cluster())
+
+
+def test_a_quit_hands_over_the_text_of_the_open_editor() -> None:
+    report = Mock()
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.exit_report = report
+        await open_editor(dashboard, "old")
+        await dashboard.press("x")
+
+    run_dashboard(scenario, *busy_cluster())
+    [notice] = report.deliver.call_args.args[0]
+    assert (notice.draft.key, notice.draft.text) == ("k", "xold")

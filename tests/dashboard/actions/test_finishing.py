@@ -150,3 +150,13 @@ def test_a_tab_has_the_first_claim_to_its_own_notices(
     leave_tab()
     clock.time = lambda: 102 + exit_report.RELOAD_S
     assert other.take_saved() == notices, "the tab was closed"
+
+
+def test_a_read_only_dashboard_leaves_a_draft_alone(tmp_path: Path) -> None:
+    draft, app, adopt = Draft("k", "text", "", b""), Mock(), Mock()
+    report = ExitReport(Mock(), tmp_path)
+    report._save([ExitNotice("left unsaved", draft=draft)])
+    report.show_saved(app, None)
+    report.show_saved(app, adopt)
+    adopt.assert_called_once_with(draft, "left unsaved")
+    assert not app.notify.called, "a notification would outlast the draft"

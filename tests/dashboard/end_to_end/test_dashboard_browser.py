@@ -346,3 +346,41 @@ def test_cross_origin_pages_and_rebound_host_names_are_rejected(
             await browser.until(shows_all_up)
 
         browse(scenario)
+
+
+def test_the_edit_of_a_conflict_survives_a_reload(browse: Browse, cluster: Cluster) -> None:
+    client = cluster.client()
+    for value in ("eggs", "milk"):
+        client.put("basket", value, blind=True, w=3)
+    with serve_dashboard(cluster, "--writable") as server:
+
+        async def scenario(browser: Browser) -> None:
+            await browser.open(server.url)
+            await browser.until(shows_all_up)
+            await browser.until_true(HAS_FOCUS)
+            await browser.type("3")
+            await browser.until(lambda text: "merge lines" in text)
+            await browser.type("e")
+            await browser.until(lambda text: "Edit the value of basket" in text)
+            await browser.type("tea ")
+            await browser.until(lambda text: "tea " in text)
+            await browser.call("Page.reload")
+            await browser.until(lambda text: "left unsaved" in text)
+            await browser.type("3")
+            await browser.until(lambda text: "merge lines" in text)
+            await browser.type("e")
+            await browser.until(lambda text: "(unsaved edit)" in text)
+            await browser.press_chord("s", ord("S"), ctrl=True)
+            await browser.until(lambda text: "resolved the siblings" in text)
+            assert "left unsaved" not in browser.text
+            assert client.get("basket").value.startswith(b"tea ")
+
+            await browser.call("Browser.grantPermissions", permissions=CLIPBOARD_PERMISSIONS)
+            await browser.evaluate("navigator.clipboard.writeText('basket\\n')")
+            await browser.type(":del ")
+            await browser.press_chord("v", ord("V"), ctrl=True)
+            await browser.until(lambda text: ":del basket" in text)
+            await browser.type("\r")
+            await browser.until(lambda _: not client.get("basket").found)
+
+        browse(scenario)

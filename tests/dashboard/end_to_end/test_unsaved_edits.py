@@ -148,3 +148,23 @@ def test_a_quorum_error_ends_with_the_outage(
             assert "no quorum" not in dashboard.text
 
     run_on(three_nodes, scenario)
+
+
+def test_a_draft_opens_without_a_quorum_and_asks_before_it_replaces_another_type(
+    three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.set_add("retyped", "member", w=3)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.key_browser.adopt(Draft("retyped", "text", "", b""), "left unsaved")
+        await press_until(dashboard, "b", "unsaved edit of retyped")
+        fail_once(monkeypatch, "read")
+        await press_until(dashboard, "u", "retyped (unsaved edit)")
+        await press_until(dashboard, "x ctrl+s", "no quorum")
+        await press_until(dashboard, "u", "xtext")
+        await press_until(dashboard, "ctrl+s", "has changed since this edit began")
+        await press_until(dashboard, "n u", "xtext")
+        await dashboard.press("escape")
+        assert list(client.get("retyped").elements) == [b"member"]
+
+    run_on(three_nodes, scenario)
