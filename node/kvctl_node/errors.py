@@ -21,8 +21,8 @@ NOT_LINEARIZABLE = (
     "independently, so two clients could both pass the condition"
 )
 LINEARIZABLE_HINT = (
-    "create a second cluster with `kvctl -c NAME up --linearizable PREFIX`, and use a key with "
-    "that prefix"
+    "move to a second cluster: run `kvctl backup DIR`, `kvctl -c NAME up --linearizable PREFIX` "
+    "and `kvctl -c NAME restore DIR`, where PREFIX matches the key"
 )
 UNREACHABLE_HINT = Referral(
     "run {} to check for down nodes and {} for network faults", ("status",), ("faults",)

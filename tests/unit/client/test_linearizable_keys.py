@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 import kvctl
+from kvctl.engine.config_diff import PREFIXES_HINT
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config.data_centers import ConsistencyLevel
@@ -93,6 +94,7 @@ def test_a_condition_on_a_plain_key_is_never_sent(cluster, connect, condition) -
     with pytest.raises(kvctl.InvalidRequestError) as failure:
         client.put("plain", "v", **condition)
     assert (failure.value.message, failure.value.hint) == (NOT_LINEARIZABLE, LINEARIZABLE_HINT)
+    assert LINEARIZABLE_HINT.startswith(str(PREFIXES_HINT))  # That of `config set`.
     assert not cluster.received(ClientPut)
 
 
