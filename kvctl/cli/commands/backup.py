@@ -37,6 +37,9 @@ def backup(
     what is reachable instead, pass -r or --level. A backup is not a point-in-time snapshot: each
     key is read at a different moment.
 
+    Only the data is saved. To hand out a cluster with its hints, faults and dead nodes, see
+    `kvctl help assignments`.
+
     Examples:
       kvctl backup monday
       kvctl backup /mnt/kv-$(date +%F) --timeout 1m
