@@ -9,6 +9,7 @@
 * `control`: lets a parent process observe and stop a benchmark.
 * `schedule`: when the requests are due, if the rate is fixed.
 * `older_keys`: the share of older keys that a fault makes unreadable, which a run cannot see.
+* `comparison`: measures the usual quorum settings side by side, each with a `quorum_load`.
 * `read_back`: the final check for lost keys.
 * `cleanup`: deletes the keys that benchmarks wrote, and no others.
 * `run_lock`: marks a run as in progress, so that a cleanup spares its keys.

@@ -58,6 +58,11 @@ class WorkloadRules:
                     "run any other command as a program, as in {}", ("exec", "--", "kvctl", "watch")
                 ),
             )
+        if command == "bench" and "--compare" in step.arguments:
+            raise ConfigError(
+                "`bench --compare` cannot run in the background",
+                hint="inject the fault first, and then run it as an ordinary step",
+            )
         check_name(step.background, "workload")
         if step.background in self._running:
             raise ConfigError(

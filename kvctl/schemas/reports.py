@@ -3,6 +3,7 @@
 from typing import Literal
 
 from kvctl.schemas.base import Document
+from kvctl.schemas.faults import QuorumOutlook
 
 
 class BenchInterval(Document, kw_only=True):
@@ -104,6 +105,45 @@ class BenchDocument(Document, kw_only=True):
     intervals: list[BenchInterval] | None = None
     """The figures of each interval. Null without `--interval`, and with `-o jsonl`, which prints
     them before this summary."""
+
+
+class ComparedRequests(Document, kw_only=True):
+    """The gets or the puts with one quorum setting."""
+
+    requests: int
+    """Number of requests that succeeded or failed."""
+    succeeded: float | None
+    """Share that succeeded, from 0 to 1, or null if there were none."""
+    p50_ms: float | None
+    """Latency percentile in milliseconds, or null if no request succeeded."""
+    p99_ms: float | None
+    """Latency percentile in milliseconds, or null if no request succeeded."""
+
+
+class ComparedQuorum(Document, kw_only=True):
+    """The measurements with one quorum setting."""
+
+    predicted: QuorumOutlook
+    """The setting, and a dry run's prediction for the keys written before the active faults."""
+    get: ComparedRequests
+    put: ComparedRequests
+    probes: int
+    """Number of successful reads through another primary replica, right after a put."""
+    stale: float | None
+    """Share of those reads that missed the put, from 0 to 1, or null if there were none."""
+    wrong: int
+    """Number of responses that were incorrect, or staler than the setting permits."""
+
+
+class ComparisonDocument(Document, kw_only=True):
+    """The output of `kvctl bench --compare`."""
+
+    quorums: tuple[ComparedQuorum, ...]
+    """The cluster's settings, followed by the alternatives. `-o jsonl` prints only these."""
+    caveats: tuple[str, ...]
+    """The reasons why the predictions are only upper bounds."""
+    cleanup_error: str | None
+    """Why a run that was not interrupted may have left keys in the store. Otherwise null."""
 
 
 class FaultHits(Document):

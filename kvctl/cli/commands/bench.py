@@ -1,12 +1,14 @@
 """`kvctl bench`: measure a cluster's performance, verifying every response."""
 
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Annotated, Any, Literal
 
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
 from kvctl.bench.cleanup import parse_run_id, remove_keys
+from kvctl.bench.comparison import Comparison, run_comparison
 from kvctl.bench.interval_table import HEADER, format_interval, interval_remarks
 from kvctl.bench.older_keys import OlderKeys, predict_older_keys
 from kvctl.bench.publisher import LoadPublisher
@@ -14,16 +16,23 @@ from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_benc
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import KEY_PREFIX, WorkloadOptions
 from kvctl.cli.context import Invocation
+from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
-from kvctl.cli.registration import command, prechecks, validates
+from kvctl.cli.registration import command, load_commands, prechecks, validates
+from kvctl.cli.render.quorum_comparison import print_comparison
 from kvctl.cli.target_client import connect
+from kvctl.client.client import fetch_description
+from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.cluster.processes.foreground import interrupt_on_termination
+from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.health.availability import format_share
-from kvctl.schemas.reports import BenchInterval
+from kvctl.health.status_report import assess_status
+from kvctl.schemas.reports import BenchInterval, ComparisonDocument
 from kvctl.terminal.output import Output, OutputFormat, Table
+from kvctl.terminal.progress import Progress
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S
@@ -33,6 +42,8 @@ from kvctl_node.errors import InvalidRequestError
 
 _RATE_SHARE_MIN = 0.9
 """The share of `--rate` below which a run warns that it fell behind."""
+_COMPARE_PARAMETERS = ("compare", "seconds", "dc", *GlobalOptions.__struct_fields__)
+"""The parameters that apply to --compare, which chooses its own workload and quorums."""
 
 
 class BenchOptions(Struct, frozen=True):
@@ -96,6 +107,11 @@ def bench(
     run: Invocation,
     *,
     what: BenchOptions,
+    compare: Annotated[
+        bool,
+        "Measure availability, latency and stale reads with the usual R, W and modes, side by "
+        "side, under a light load. Combines only with --time and --dc.",
+    ] = False,
     clients: Annotated[int, "C", "Number of client processes.", Between(1, 256)] = 1,
     yardstick: Annotated[
         bool, "Also measure plain TCP round trips between two local processes, as a baseline."
@@ -123,15 +139,12 @@ def bench(
     staler than the quorums permit). After any error, the exit code is 1. Ctrl-C stops the run
     early, and prints the results so far.
 
-    A run that starts during a fault uses only keys that it wrote during that fault, so the summary
-    also predicts the share of older keys that cannot be read.
-
-    See `kvctl help benchmarks` for the quorums, the schedule, --verify and the cleanup.
+    See `kvctl help benchmarks` for the quorums, --compare, the schedule, --verify and the cleanup.
 
     Examples:
       kvctl bench                                    write for 10 seconds
       kvctl bench --workload get --time 5s
-      kvctl bench --workload get -r 1                compare this with -r 3
+      kvctl bench --compare                          see what each R and W costs
       kvctl bench --rate 500 --time 1m               apply a steady load
       kvctl bench --rate 300 --interval 1s           watch the effect of a fault
       kvctl bench --clients 2 --in-flight 128 --yardstick -o json
@@ -146,6 +159,8 @@ def bench(
     default_timeout_s = EXTERNAL_TIMEOUT_S if target or local_store else run.request_timeout_s
     timeout_s = run.options.timeout or default_timeout_s
     order = WorkerConfig(options, cluster, target, timeout_s, at.dc, at.level, r, w)
+    if compare:
+        return _compare(run, order)
     if local_store is not None:
         order = _for_local_store(run, local_store, order)
     elif cluster and (r, w) != (None, None):
@@ -154,6 +169,7 @@ def bench(
     if cluster and isinstance(run.engine, SimulatedStore):
         report = run.engine.bench(order, clients=clients, baseline=yardstick, keep=keep)
         return _print_report(run, report, what.rate, older_keys)
+    may_be_stale = not (target or local_store) and _lacks_overlap(run, order.options)
     _announce_preload(run, options, clients)
     printer = _IntervalPrinter(run.out)
     with interrupt_on_termination():
@@ -168,11 +184,17 @@ def bench(
             )
         if publisher is not None and publisher.problem:
             run.out.warn(f"the dashboard lacks some of this run's figures: {publisher.problem}")
-        return _print_report(run, report, what.rate, older_keys)
+        return _print_report(run, report, what.rate, older_keys, may_be_stale=may_be_stale)
 
 
 @validates(bench)
-def _validate(cleanup: bool, run_id: str | None) -> None:
+def _validate(run: Invocation, compare: bool, cleanup: bool, run_id: str | None) -> None:
+    for param in load_commands(__name__)["bench"].parameters if compare else ():
+        if run.raw_values(param.name) and param.name not in _COMPARE_PARAMETERS:
+            raise InvalidRequestError(
+                f"--compare cannot be used with {param}",
+                hint="omit one of them; --compare chooses its own workload and quorums",
+            )
     if run_id is not None and not cleanup:
         raise InvalidRequestError("--run-id requires --cleanup", hint="add --cleanup")
 
@@ -185,6 +207,36 @@ def _precheck(what: BenchOptions, cleanup: bool, run_id: str | None) -> None:
         replace(WorkloadOptions(**asdict(what)), in_flight=what.in_flight or 1).validate()
 
 
+def _compare(run: Invocation, config: WorkerConfig) -> ExitCode:
+    """Measure the rows of a dry run. Only a wrong response is an error."""
+    if isinstance(run.engine, LocalStore | SimulatedStore):
+        raise run.engine.unsupported("comparing quorums", "--compare")
+    replace(config.options, in_flight=1).validate()
+    with run.connect_builtin(DcOptions(dc=config.dc)) as client:
+        ring = PartitionedRing.from_description(run.engine.config, fetch_description(client))
+        if client.is_linearizable(KEY_PREFIX):
+            raise InvalidRequestError(
+                "the benchmark's keys are linearizable, so R and W do not apply to them",
+                hint="omit --compare, or use a cluster in which they are not",
+            )
+    status = run.engine.status(timeout_s=STATUS_TIMEOUT_S)
+    assessment = assess_status(status, run.engine.config, ring.active)
+    assert assessment.model is not None, "the ring is known"
+    with interrupt_on_termination():
+        with Progress("", total=config.options.seconds, enabled=not run.out.quiet) as progress:
+            show = partial(progress.show, "comparing quorums")
+            result = run_comparison(config, assessment.model, show)
+        document = ComparisonDocument(
+            quorums=result.quorums, caveats=assessment.caveats, cleanup_error=result.cleanup_error
+        )
+        print_comparison(run.out, document)
+        if wrong := sum(row.wrong for row in result.quorums):
+            responses = pluralize(wrong, "response was", "responses were")
+            run.out.warn(f"{responses} incorrect, or staler than the quorums permit")
+        _report_cleanup(run, result)
+    return ExitCode.NO if wrong else ExitCode.DONE
+
+
 def _publishing(run: Invocation, target: str) -> AbstractContextManager[LoadPublisher | None]:
     """Return a publisher for the built-in engine, which is the only one with a load chart."""
     if target or isinstance(run.engine, LocalStore | SimulatedStore):
@@ -193,12 +245,25 @@ def _publishing(run: Invocation, target: str) -> AbstractContextManager[LoadPubl
 
 
 def _print_report(
-    run: Invocation, report: BenchReport, rate: int, older_keys: OlderKeys | None
+    run: Invocation,
+    report: BenchReport,
+    rate: int,
+    older_keys: OlderKeys | None,
+    *,
+    may_be_stale: bool = False,
 ) -> ExitCode:
     report.older_keys_unreadable = older_keys.unreadable if older_keys else None
     _print_summary(run, report)
     if older_keys:
         _warn_about_older_keys(run, older_keys)
+    if may_be_stale:
+        run.out.note_if_table(
+            Advice(
+                "R + W <= N permits stale reads, but a client that reads its own writes rarely "
+                "sees one; run {} to measure them",
+                ("bench", "--compare"),
+            )
+        )
     _warn_about_data(run, report)
     _warn_about_rate(run, report, rate)
     return _conclude(run, report)
@@ -276,6 +341,13 @@ def _warn_about_older_keys(run: Invocation, older_keys: OlderKeys) -> None:
     )
 
 
+def _lacks_overlap(run: Invocation, options: WorkloadOptions) -> bool:
+    """Return whether a read quorum can miss a write quorum of the benchmark's keys."""
+    config, quorum = run.engine.config, run.engine.config.quorum
+    is_linearizable = KEY_PREFIX.startswith(tuple(config.linearizable))
+    return not is_linearizable and (options.r or quorum.r) + (options.w or quorum.w) <= quorum.n
+
+
 def _warn_about_data(run: Invocation, report: BenchReport) -> None:
     for sample in report.error_samples:
         run.out.warn(sample)
@@ -310,7 +382,16 @@ def _warn_about_rate(run: Invocation, report: BenchReport, rate: int) -> None:
 
 def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
     """Return the exit code, which depends only on the measurement, or raise its interrupt."""
+    _report_cleanup(run, report)
+    if report.errors or report.lost or report.unreadable:
+        return ExitCode.NO
+    return ExitCode.UNDECIDED if report.unchecked else ExitCode.DONE
+
+
+def _report_cleanup(run: Invocation, report: BenchReport | Comparison) -> None:
+    """Say what became of the keys, and raise the interrupt that ended the run, if one did."""
     cleanup = run.suggest("bench", options=["--cleanup", "--run-id", f"{report.run_id:x}"])
+    cleanup = tuple(word for word in cleanup if word != "--compare")
     if report.interrupted:
         keys_left = Advice(
             "the benchmark keys are still in the store; run {} to delete them", cleanup
@@ -324,9 +405,6 @@ def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
         )
     if report.removed:
         run.out.note_if_table(_cleanup_message(report.removed))
-    if report.errors or report.lost or report.unreadable:
-        return ExitCode.NO
-    return ExitCode.UNDECIDED if report.unchecked else ExitCode.DONE
 
 
 def _cleanup_message(keys: int) -> str:

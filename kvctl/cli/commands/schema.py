@@ -75,6 +75,7 @@ class SchemasDocument(Document):
 SCHEMAS: dict[str, tuple[type, ...]] = {
     "backup": (data.BackupDocument,),
     "bench": (reports.BenchDocument,),
+    "bench-compare": (reports.ComparisonDocument,),
     "bench-interval": (reports.BenchInterval,),
     "check": (reports.VerdictDocument,),
     "config-check": (settings.ConfigCheckDocument,),

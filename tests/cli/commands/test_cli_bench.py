@@ -43,6 +43,7 @@ def report_with(monkeypatch: pytest.MonkeyPatch, **fields: object) -> BenchRepor
     report = replace(aggregate(WorkloadOptions(), [Measurement()]), **fields)
     monkeypatch.setattr(bench, "connect", MagicMock())
     monkeypatch.setattr(bench, "predict_older_keys", Mock(return_value=None))
+    monkeypatch.setattr(bench, "_lacks_overlap", Mock(return_value=False))
     monkeypatch.setattr(bench, "run_bench", Mock(return_value=report))
     return report
 

@@ -28,6 +28,7 @@ STOP: dict[str, Any] = {"stop": "load"}
         ([BENCH, STOP, STOP], "step 3 .* not running"),
         ([BENCH, PROGRAM, STOP], "step 2 .* already running"),
         ([step("kill n1", background="load"), STOP], "`kvctl bench` or `kvctl exec`"),
+        ([step("bench --compare", background="load"), STOP], "cannot run in the background"),
         ([BENCH | {"exit": 0}, STOP], "`exit` cannot be used with `background`"),
         ([BENCH | {"ready": "up"}, STOP], "`ready` applies only"),
         ([PROGRAM | {"ready": "("}, STOP], "invalid pattern"),
