@@ -4,7 +4,7 @@ Siblings are restored as siblings with their vector clocks, so that dumps of bot
 (`kvctl_node.causality.backup_restore` explains the actor names). Each key is read before it is
 restored, and is not written if it already matches the backup. Versions keep their expiry times, and
 a key whose values have all expired is treated as absent from the backup. The cluster time of the
-key's read decides that, so no other clock can cause a live key to be deleted.
+key's read decides that, or any node's if the read has failed.
 """
 
 import gzip
@@ -37,6 +37,7 @@ from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.record_queue import RecordQueue
 from kvctl.transfer.writes.record_writes import RecordWrite, ValueWrite
+from kvctl.transfer.writes.store_clock import StoreClock
 from kvctl.transfer.writes.token_sort import BYTES_MAX
 from kvctl.transfer.writes.typed_records import check_fits_linearizable
 from kvctl_node.causality.backup_restore import BackupObject
@@ -59,7 +60,7 @@ def _to_record(key: str, saved: BackupObject) -> LoadedRecord:
     return LoadedRecord(key, values, saved.expires_ms, saved.types)
 
 
-def _without_expired(key: str, saved: BackupObject, now_ms: int) -> BackupObject | None:
+def _without_expired(key: str, saved: BackupObject, now_ms: float) -> BackupObject | None:
     """Drop the expired siblings, and return None if no value remains.
 
     The vector clock still covers the dropped siblings.
@@ -116,6 +117,10 @@ class _KeyRead:
         if self._read is not None:  # The read is done, but its callback has not run.
             self._on_done(self._read)
 
+    def drop_expired(self, now_ms: float) -> None:
+        live = _without_expired(self._key, self.saved, now_ms)
+        self.saved, self.has_expired = live or self.saved, live is None
+
     def _on_done(self, read: Pending) -> None:
         self._read = None
         try:
@@ -123,11 +128,8 @@ class _KeyRead:
         except StoreError as error:
             self.error = error
             return
-        if (live := _without_expired(self._key, self.saved, current.read_ms or 0)) is None:
-            self.has_expired = True
-            return
-        self.saved = live
-        self.is_restored = _is_restored(current, live)
+        self.drop_expired(current.read_ms or 0)
+        self.is_restored = _is_restored(current, self.saved)
         if not self.is_restored:
             self.token = binary_context(current)
 
@@ -192,6 +194,7 @@ class Restorer(Loader):
         """The digests of the backup's unexpired keys, if all other keys will be deleted."""
         self._replaces = False
         self._client = client
+        self._clock = StoreClock(client)
         self._prefetched: deque[_KeyRead] = deque()
         """The read of each upcoming record."""
 
@@ -255,6 +258,12 @@ class Restorer(Loader):
         """Pass a record directly to the writer, because a backup has only one for each key."""
         key, read = record.key, self._prefetched.popleft()
         read.wait()
+        if read.error is not None and read.saved.expires_ms:  # The write may still be repeated.
+            try:
+                read.drop_expired(self._clock.now_ms())
+            except StoreError as error:
+                self.tally.count_failed(number, key, error)
+                return
         if read.has_expired:
             self.tally.expired += 1
             return

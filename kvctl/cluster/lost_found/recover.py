@@ -11,7 +11,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from kvctl.client import Batch, Client, GetResult, Pending
-from kvctl.client.client import request_cluster_time
 from kvctl.client.observing import observe_keys
 from kvctl.client.operations import GetOptions
 from kvctl.client.request import PendingGet
@@ -25,6 +24,7 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl.paths.lock import hold_lock
 from kvctl.schemas.storage import RecoveryOutcome
 from kvctl.transfer.formats.reader_types import with_new_dots
+from kvctl.transfer.writes.store_clock import StoreClock
 from kvctl.transfer.writes.token_sort import bounded_groups
 from kvctl_node.advice import Advice
 from kvctl_node.causality.context_token import encode_token, token_to_text
@@ -87,6 +87,7 @@ class Recovery:
         """The reason for each entry that could not be checked in full."""
         self._state = state
         self._client = client
+        self._clock = StoreClock(client)
         self._write = write
         self._include_unverified = include_unverified
         self._lost_found = LostFound(state.directory.path)
@@ -116,13 +117,9 @@ class Recovery:
         lock = self._lost_found.path / ".lock"
         with hold_lock(lock, wait_s=self._state.caller.lock_wait_s, subject="lost+found"):
             self._restored_ms = {entry.path: read_restored_keys(entry) for entry in self._entries}
-            time_request = request_cluster_time(self._client)
-            time_request.wait()
-            # If no node reports the time, no version counts as expired.
-            cluster_ms = 0 if time_request.error else time_request.result()
             keys = read_copies(self._entries, self._state.config, self.errors)
             for group in bounded_groups(keys, _BATCH_KEYS, _size_bytes):
-                combined = [saved for copies in group for saved in combine(copies, cluster_ms)]
+                combined = [saved for copies in group for saved in self._combine(copies)]
                 results = self._handle(combined)
                 for _, of_key in groupby(results, key=lambda result: result.saved.key):
                     on_key(list(of_key))
@@ -132,6 +129,11 @@ class Recovery:
             self._check_for_new_loss([path for path in counts if counts[path]])
             for entry in self._entries:
                 self._record(entry, counts[entry.path], sizes[entry.path])
+
+    def _combine(self, copies: Sequence[Copy]) -> Iterable[Saved]:
+        """Merge a key's copies. Only a version with an expiry needs the cluster time."""
+        has_expiry = any(part.expires_ms for copy in copies for part in copy.stored.siblings)
+        return combine(copies, int(self._clock.now_ms()) if has_expiry else self._now_ms)
 
     def _check_for_new_loss(self, compared: Sequence[Path]) -> None:
         """Mark the compared entries as unchecked if a node has recorded a loss in the meantime.

@@ -309,7 +309,7 @@ def test_a_ttl_means_the_same_through_every_interface(machine, kvctl, simulated,
         write_back()
         if (copied := {key: client.get(key).expires_ms for key in expiries}) != expiries:
             wrong[f"copied by {name}"] = copied
-    simulated.nodes.run_for(left_s("hits") + 0.1)
+    simulated.nodes.run_for(expiries["hits"] / 1000 - simulated.wall() + 0.1)
     for name, write_back in importers.items():
         client.put("hits", "permanent")
         write_back()  # The record has just expired. Only --replace deletes such a key.

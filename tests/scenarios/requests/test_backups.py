@@ -263,3 +263,15 @@ def test_deleting_scanned_keys_fails_if_any_delete_does(up):
         delete_scanned(client, results, w=3)
     assert delete_scanned(client, results, w=2) == 1
     assert not client.get("k").found
+
+
+def test_an_expired_record_is_skipped_even_if_its_key_cannot_be_read(up, tmp_path):
+    cluster, client = up()
+    client.put("brief", "old", ttl_s=1)
+    client.put("lasting", "old", ttl_s=600)
+    write_backup(client, "shop", tmp_path, r=3)
+    for name in cluster.running()[1:]:
+        cluster.kill(name)
+    cluster.run_for(10)
+    counts, rejections = restore(client, tmp_path)
+    assert (counts, [key for _, key in rejections]) == ({"expired": 1, "refused": 1}, ["lasting"])
