@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from kvctl.cli.context import Invocation
 from kvctl.client.client import fetch_description
-from kvctl.client.replies import REJECTIONS_MAX
+from kvctl.client.routing import REJECTIONS_MAX
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.node_selectors import select_nodes
 from kvctl.engine.reports import DEAD, STOPPED, UP, ClusterStatus
@@ -169,8 +169,8 @@ def _caveats(run: Invocation, outlook: ClusterOutlook, quorum: QuorumConfig) -> 
     nodes = {name for side in outlook.sides for name in side.through}
     if any(len(nodes) - len(side.through) >= REJECTIONS_MAX for side in outlook.sides):
         yield (
-            f"A few more requests can fail, because a client gives up once {REJECTIONS_MAX} nodes "
-            "have rejected one."
+            f"A few more requests can fail, because once {REJECTIONS_MAX} nodes have rejected one, "
+            "a client tries only the key's primary replicas."
         )
     if len(outlook.sides) > 1 and any(side.reads_stale for side in outlook.sides):
         yield "The reads that need allow_stale fail with --via."

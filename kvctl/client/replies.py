@@ -12,7 +12,6 @@ from kvctl.client.request import Pending, PendingGet, PendingPage, PendingTime
 from kvctl.client.topology_refresh import RefreshLoop
 from kvctl_node.errors import FailureKind, ProtocolError
 from kvctl_node.protocol.client_messages import (
-    ClientDescribe,
     ClientReply,
     Failed,
     FailureCause,
@@ -23,18 +22,6 @@ from kvctl_node.protocol.codec import MalformedFrameError
 
 if TYPE_CHECKING:
     from kvctl.client.primary_search import PrimarySearch
-
-REJECTIONS_MAX = 5
-"""A request fails after this many different nodes have rejected it."""
-
-
-def _may_try_another_node(pending: Pending) -> bool:
-    """Return whether a rejected request has retries left.
-
-    A request for the topology has no limit, because any number of new nodes may not know it yet.
-    """
-    has_retries_left = pending.attempts.nodes_used_up < REJECTIONS_MAX - 1
-    return has_retries_left or isinstance(pending.request, ClientDescribe)
 
 
 def _is_outdated(pending: Pending, rejection: Rejection) -> bool:
@@ -184,7 +171,9 @@ class ReplyHandler(Dispatcher):
             avoids_node, route = not failed.relay, failed.silent
             if pending.refusal is not None and self._says_less(pending, failed, pending.refusal):
                 failed = pending.refusal
-            if _may_try_another_node(pending) and self.router.has_untried_node(pending):
+            if self.router.has_untried_node(pending):
+                if pending.key and self.router.needs_topology_to_retry:
+                    self.refresher.start()
                 pending.refusal = failed
                 pending.record_attempt(
                     AttemptOutcome.REJECTED, avoids_node=avoids_node, route=route

@@ -2,9 +2,10 @@
 
 Within a data center, a poor choice costs only latency, because a node that reaches too few of the
 key's primary replicas redirects the request (`primary_search`). A short-lived client has no
-topology and picks a random member. A long-lived client routes a write to the key's first healthy
-replica, and a read to the least busy one. Consecutive reads are batched into one frame where
-possible, because per-frame overhead dominates the cost of a read.
+topology and picks a random member, but fetches the topology when retries look likely. A long-lived
+client routes a write to the key's first healthy replica, and a read to the least busy one.
+Consecutive reads are batched into one frame where possible, because per-frame overhead dominates
+the cost of a read.
 
 The client judges each node in five ways, and several can apply at once:
 
@@ -64,7 +65,7 @@ from kvctl.client.write_order import WriteOrder
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, unknown_dc_error
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan
+from kvctl_node.protocol.client_messages import ClientDescribe, ClientGet, ClientPut, ClientScan
 
 if TYPE_CHECKING:
     from kvctl.client.topology import ClusterMap
@@ -73,6 +74,8 @@ CONNECT_TIMEOUT_S = 0.25
 """After this long, other nodes are preferred to one that is still connecting (as in RFC 8305)."""
 RECONNECT_AFTER_S = 0.25
 """Delay before a request retries a node whose connection broke during that request."""
+REJECTIONS_MAX = 5
+"""Once this many nodes have rejected a request, only the key's other primary replicas get it."""
 CONGESTION_MIN_REQUESTS = 32
 """A node with fewer outstanding requests than this is never considered congested."""
 CONGESTION_FACTOR = 2
@@ -228,6 +231,8 @@ class Router:
         Connections that are less ready than `worst` are left out.
         """
         avoided = pending.attempts.avoided
+        if is_past_limit(pending):  # Waiting for a paused replica would only delay the error.
+            worst = min(worst, Readiness.TO_CONNECT)
         ranks: dict[Connection, _Rank] = {}
         for connection in self._candidates(pending):
             if connection.name in avoided or connection is exclude:
@@ -266,6 +271,11 @@ class Router:
         """Return whether there is an eligible node that the request has not tried."""
         tried = {pending.node, *pending.attempts.avoided}
         return any(connection.name not in tried for connection in self._candidates(pending))
+
+    @property
+    def needs_topology_to_retry(self) -> bool:
+        """Whether a request could reach `REJECTIONS_MAX` without knowing its primary replicas."""
+        return self.topology is None and len(self.connections) > REJECTIONS_MAX
 
     def has_stopping_node(self, pending: Pending) -> bool:
         """Return whether a node that is eligible for the request is stopping."""
@@ -322,6 +332,8 @@ class Router:
         others = [
             connection for connection in self.connections.values() if connection not in replicas
         ]
+        if is_past_limit(pending):
+            others.clear()
         self._rng.shuffle(others)
         return [
             connection
@@ -356,6 +368,15 @@ class Router:
             healthy = [replica for replica in healthy if not self.is_remote(replica.name)]
         self._healthy_replicas[partition] = replicas = tuple(healthy)
         return replicas
+
+
+def is_past_limit(pending: Pending) -> bool:
+    """Return whether a request has used up `REJECTIONS_MAX` nodes.
+
+    A request for the topology has no limit, because any number of new nodes may not know it yet.
+    """
+    is_limited = not isinstance(pending.request, ClientDescribe)
+    return is_limited and pending.attempts.nodes_used_up >= REJECTIONS_MAX
 
 
 def _least_busy(replicas: Sequence[Connection], rotation: int) -> Connection:

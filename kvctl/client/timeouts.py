@@ -6,7 +6,7 @@ from kvctl.client.dispatch import Dispatcher
 from kvctl.client.read_window import held_read_error
 from kvctl.client.request import Pending
 from kvctl.client.request_states import DELAYED_STATES, DONE, ON_NODE, State
-from kvctl.client.routing import CONNECT_TIMEOUT_S, Readiness
+from kvctl.client.routing import CONNECT_TIMEOUT_S, Readiness, is_past_limit
 from kvctl.client.write_order import held_write_error
 
 PAUSE_MIN_S = 0.25
@@ -29,6 +29,10 @@ class TimeoutHandler(Dispatcher):
                 self._assign(pending, now)
             elif now >= pending.attempt_ends and pending.state in ON_NODE:
                 self._on_attempt_timeout(pending, now)
+        if self.router.topology is None and any(
+            _may_need_retry(pending, now) for pending in self._in_flight.values()
+        ):
+            self.refresher.start()  # A retry through another forwarder might be lost too.
         for pending in self._reads.take_blocked(now):
             self._assign(pending, now)
         self._expire_fences(now)
@@ -85,7 +89,7 @@ class TimeoutHandler(Dispatcher):
 
     def _on_deadline(self, pending: Pending, now: float) -> None:
         if pending.state is State.HELD:
-            self._fail(pending, held_write_error(), now)
+            self._give_up(pending, held_write_error(), now)
             return
         if pending.state is State.PACED:
             self._reads.extend_deadline(pending)
@@ -134,6 +138,12 @@ class TimeoutHandler(Dispatcher):
             other = self.router.choose(
                 pending, now, exclude=connection, worst=Readiness.FAILED_BEFORE
             )
-            if other is not None:
+            if other is not None or is_past_limit(pending):
                 connection.unsent.remove(pending)
                 self._assign(pending, now)
+
+
+def _may_need_retry(pending: Pending, now: float) -> bool:
+    """Return whether a write that any replica could take has used half of its first attempt."""
+    is_halfway = now >= (pending.started_at + pending.attempt_ends) / 2
+    return pending.writes and pending.is_movable and pending.has_time_for_retry and is_halfway

@@ -20,8 +20,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl import Client, Cluster, GetResult
-from kvctl.client import replies
-from kvctl.client.replies import REJECTIONS_MAX
+from kvctl.client import routing
+from kvctl.client.routing import REJECTIONS_MAX
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import StoreError
@@ -200,7 +200,7 @@ def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
         subject.set_quorum(trial.quorum)
         trial.reread(subject.connect)
         with mock.patch.object(
-            replies, "REJECTIONS_MAX", math.inf if may_give_up else REJECTIONS_MAX
+            routing, "REJECTIONS_MAX", math.inf if may_give_up else REJECTIONS_MAX
         ):
             shares = trial.run(subject.connect, keys.pop())
         if is_upper_bound:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.client.replies import REJECTIONS_MAX
+from kvctl.client.routing import REJECTIONS_MAX
 from kvctl.dashboard.feeds.cluster_reporter import ClusterReporter
 from kvctl.dashboard.model.range_map import RangeRole, range_roles
 from kvctl.extensions.lab.tui.cluster_view import node_observations
