@@ -18,6 +18,7 @@ from kvctl.cli.render.siblings import (
     KeyNotFoundError,
     conflict_hint,
     format_sibling,
+    let_key_decide,
     show_put,
     show_siblings,
 )
@@ -80,6 +81,8 @@ def resolve(
     value = value if new_value is None else new_value
     only_lists = pick is None and value is None and merge is None
     with run.connect(at) as client:
+        if not only_lists:
+            let_key_decide(run, client, key, via)
         current = observe_key(client, key, via=via) if only_lists else client.get(key, via=via)
         if not current.found:
             raise KeyNotFoundError(f"key '{current.text}' not found")

@@ -19,7 +19,7 @@ from kvctl.cli.options import DcOptions, Key, ReadQuorum, RequestMode, Via, Writ
 from kvctl.cli.parameters import Parameter, RawValues, Ttl
 from kvctl.cli.parsing import extract_options
 from kvctl.cli.registration import command
-from kvctl.cli.render.siblings import KeyNotFoundError, show_put
+from kvctl.cli.render.siblings import KeyNotFoundError, let_key_decide, show_put
 from kvctl.client import GetResult, PutResult
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
@@ -146,6 +146,7 @@ def update(
         run.connect(at, r=r, w=w) as client,
         hold_update_lock(directory, key, run.options.timeout, run.out.note),
     ):
+        let_key_decide(run, client, key, via)
         read = partial(client.get, key, r=r, mode=mode, level=at.level, via=via)
         write = partial(client.put, key, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s)
 

@@ -58,7 +58,7 @@ def maybe_trace(
 
 
 def let_key_decide(run: Invocation, client: KeyValueClient, key: bytes, via: str | None) -> None:
-    """Make a put or delete print the same coordinator in every run, unless it names a node."""
+    """Make a write print the same coordinator in every run, unless it names a node."""
     from kvctl.client.client import prefer_first_replica  # noqa: PLC0415 - help needs no client
 
     if via is None:
