@@ -17,7 +17,7 @@ from enum import Enum, auto
 
 import msgspec
 
-from kvctl_node.protocol.client_messages import Failed
+from kvctl_node.protocol.client_messages import Failed, PutDone
 
 
 class AttemptOutcome(Enum):
@@ -36,7 +36,8 @@ class AttemptOutcome(Enum):
     DISCONNECTED = auto()
     """The connection closed before the node responded."""
     UNFINISHED = auto()
-    """A coordinator stored the write, and named the primary replicas that stayed silent."""
+    """A coordinator stored the write, and named the primary replicas that stayed silent. Its reply
+    is a failure, or a success that needed fallback nodes."""
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -46,7 +47,7 @@ class Attempt(msgspec.Struct, frozen=True):
     outcome: AttemptOutcome
     rules_out: tuple[str, ...] = ()
     """The nodes that no later attempt goes to."""
-    reply: Failed | None = None
+    reply: Failed | PutDone | None = None
     """The node's response, if it caused a search."""
     route: tuple[str, ...] = ()
     """The nodes to try next, best first, as `primary_search` or the rejection of a scan names."""
@@ -92,7 +93,7 @@ class Attempts(tuple[Attempt, ...]):
         return self.nodes(AttemptOutcome.TIMED_OUT, AttemptOutcome.DISCONNECTED)
 
     @property
-    def unfinished(self) -> Failed | None:
+    def unfinished(self) -> Failed | PutDone | None:
         """The response of the coordinator that stored the write but could not finish it, if any."""
         for attempt in self:
             if attempt.outcome is AttemptOutcome.UNFINISHED:

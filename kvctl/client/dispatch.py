@@ -9,10 +9,11 @@ has a response or has expired. `write_order` extends the rule to requests that a
 **An update of a counter or a set is never resent once it may have been applied**, because it has no
 idempotency record. Where an overwrite would be retried, the update fails as indeterminate.
 
-**A write that a coordinator stored but could not finish is retried once**, on a primary replica
-that stayed silent. Left alone, its copy would come back after a partition, even if the client had
-since repeated the write and deleted the key. The retry has the same request ID, so a write that
-supersedes it also removes the first copy (see `kvctl_node.causality.dvvset`).
+**A write that a coordinator stored without a quorum of primaries is retried once**, on a primary
+replica that stayed silent. Left alone, its copy would come back after a partition, even if the
+client had since deleted the key on the other side. The retry has the same request ID, so a write
+that supersedes it also removes the first copy (see `kvctl_node.causality.dvvset`). If fallback
+nodes acknowledged the first attempt, the request succeeds whatever becomes of the retry.
 
 **A stalled node must not cost unbounded memory.** ZeroMQ queues whatever the node does not read,
 even after the request has timed out or been withdrawn. Only closing the connection frees that
@@ -31,7 +32,7 @@ from kvctl.client.attempts import AttemptOutcome
 from kvctl.client.clock import ClientClock
 from kvctl.client.connection import Connection, ConnectionGroup
 from kvctl.client.environment import Environment
-from kvctl.client.outcome import Abandoned, Ending, NoResponse, request_error
+from kvctl.client.outcome import Abandoned, Ending, NoResponse, request_error, standing_reply
 from kvctl.client.read_window import ReadWindow
 from kvctl.client.request import Driver, Pending, PendingRead
 from kvctl.client.request_states import DONE, Event
@@ -40,6 +41,7 @@ from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.stale_reads import StaleReader
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet
 
 IDLE_BACKLOG_BYTES_MAX = 8 * 1024 * 1024
@@ -112,10 +114,10 @@ class Dispatcher:
                 f"the connection to {attempts.unanswered[0]} closed before the response arrived; "
                 "the update may have been applied"
             )
-            self._fail(pending, Abandoned(reason), now)
+            self._give_up(pending, Abandoned(reason), now)
             return
         if pending.is_finishing and not pending.has_time_to_finish(now, skew_s=self._skew_s):
-            self._fail(pending, NoResponse(was_sent=False, details="no time is left"), now)
+            self._give_up(pending, NoResponse(was_sent=False, details="no time is left"), now)
             return
         connection = chosen or self.router.choose(pending, now)
         while connection is not None and connection.channel is None and not connection.open(now):
@@ -247,14 +249,17 @@ class Dispatcher:
             self._completed.append(pending)
 
     def _give_up(self, pending: Pending, ending: Ending, now: float) -> None:
-        """End the attempts of a request, which fails unless a stale read can still answer it."""
+        """End a request's attempts. It fails, unless one was acknowledged or a stale read helps."""
+        if (reply := standing_reply(pending)) is not None:
+            pending.reply = reply
+            self._finish(pending, now)
+            return
         error = request_error(pending, ending)
         if not self.stale_reader.take_over(pending, error, now):
-            pending.failure = error
-            self._finish(pending, now)
+            self._fail(pending, error, now)
 
-    def _fail(self, pending: Pending, ending: Ending, now: float) -> None:
-        pending.failure = request_error(pending, ending)
+    def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
+        pending.failure = error
         self._finish(pending, now)
 
 

@@ -2,7 +2,8 @@
 
 The outcome depends on all attempts together:
 
-* If any attempt succeeded, the request succeeded.
+* If any attempt succeeded, the request succeeded, even if the client went on to finish the write on
+  other replicas and that failed (`standing_reply`).
 * If no attempt of a put succeeded and *any* attempt got no response (closed connection or timeout),
   the outcome is `IndeterminateError`, regardless of later attempts. That attempt may still be
   applied.
@@ -33,7 +34,7 @@ from kvctl_node.errors import (
     StoreError,
     UnavailableError,
 )
-from kvctl_node.protocol.client_messages import ClientConditionalPut, Failed, FailureCause
+from kvctl_node.protocol.client_messages import ClientConditionalPut, Failed, FailureCause, PutDone
 
 _HINT_INDETERMINATE = (
     "you can repeat the write, but the first one may still reappear, even after a delete; read "
@@ -75,6 +76,15 @@ Ending = Failed | NoResponse | Abandoned | StoreError
 """How a request ended without success. A `StoreError` is the reason why it was never sent."""
 
 
+def standing_reply(pending: Pending) -> PutDone | None:
+    """Return the acknowledgment that stands if the write's retry fails, if there is one.
+
+    It does not stand for an abandoned request, whose retry may still replace a later write.
+    """
+    first = pending.attempts.unfinished
+    return first if isinstance(first, PutDone) else None
+
+
 def request_error(pending: Pending, ending: Ending) -> StoreError:
     """Return the error of a request, which says whether a write may have been applied."""
     match ending:
@@ -94,7 +104,7 @@ def _unknown_outcome_error(pending: Pending, ending: Ending) -> StoreError:
     hint = _indeterminate_hint(pending)
     if isinstance(ending, Abandoned):
         return IndeterminateError(ending.reason, hint)
-    if (unfinished := pending.attempts.unfinished) is not None:
+    if isinstance(unfinished := pending.attempts.unfinished, Failed):
         was_retried = pending.node is not None or pending.attempts[-1].reply is not unfinished
         retry = "; a retry on another replica also failed" if was_retried else ""
         return _rejection_error(pending, replace(unfinished, message=unfinished.message + retry))

@@ -25,7 +25,8 @@ follows it if that takes too long.
 
 The search also finds the node that retries an unfinished write (see `dispatch`). It then asks only
 the replicas that stayed silent, and accepts only one that lacks no primary. If those replicas are
-paused, or cut off from each other, the write fails without being sent again.
+paused, or cut off from each other, the write is not sent again. The search waits for none of them
+if so many are down that the others are no quorum.
 """
 
 from collections.abc import Callable, Sequence
@@ -40,8 +41,9 @@ from kvctl.client.reachability import ask_reachable, read_answer
 from kvctl.client.request import Pending
 from kvctl.client.request_states import Event
 from kvctl.client.topology_refresh import RefreshLoop
+from kvctl.errors import ClusterUnreachableError
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import ClientPut, Failed
+from kvctl_node.protocol.client_messages import ClientPut, Failed, PutDone
 from kvctl_node.protocol.primary_quorums import PrimaryQuorum, count_shortfall
 
 WAIT_S = 0.5
@@ -68,6 +70,8 @@ class _Report:
     """The nodes that it can coordinate with, including itself. Empty if it cannot coordinate."""
     is_disk_full: bool = False
     is_silent: bool = False
+    is_down: bool = False
+    """Whether the latest check that ended got no connection. A silent node may serve its peers."""
     as_of: float = -inf
     """The start of the latest check that was answered or is overdue."""
     asked_at: float = -inf
@@ -117,13 +121,12 @@ class PrimarySearch:
         pending.record_attempt(AttemptOutcome.LACKED_PRIMARIES, reply=redirect)
         pending.move(Event.LACKED_PRIMARIES)
 
-    def begin_finishing(self, pending: Pending, failed: Failed, now: float) -> None:
+    def begin_finishing(self, pending: Pending, reply: Failed | PutDone, now: float) -> None:
         """Take over an unfinished write. `advance` retries it, or ends it if no node can."""
-        # The round trip is unknown, but `failed` would have come too late if it were much longer.
+        # The round trip is unknown, but `reply` would have come too late if it were much longer.
         self.waiting[pending] = _Search(
-            failed.primary_quorums, failed.coordinator, now, pending.deadline, WAIT_S, failed.silent
+            reply.primary_quorums, reply.coordinator, now, pending.deadline, WAIT_S, reply.silent
         )
-        pending.move(Event.LEFT_UNFINISHED)
 
     def advance(self, now: float, running_since: float) -> None:
         """Send on each request whose coordinator is known, and ask the nodes as needed.
@@ -137,7 +140,8 @@ class PrimarySearch:
                 continue
             reports = self._collect_reports(search, now)
             find = self._find_finishers if search.silent else self._find_route
-            if pending.writes and now >= search.ends_at and _is_cut_short(search, reports):
+            is_overdue = pending.writes and not search.silent and now >= search.ends_at
+            if is_overdue and _is_cut_short(search, reports):
                 del self.waiting[pending]
                 self._fail(pending, _out_of_time(pending), now)
             elif find(pending, search, reports, now):
@@ -191,7 +195,11 @@ class PrimarySearch:
         Return False if it must keep waiting.
         """
         route = [node for shortfall, node in self._rank(pending, search, reports) if not shortfall]
-        is_complete = len(reports) == len(self._eligible_nodes(search))
+        down = {node for node, report in reports.items() if report.is_down}
+        is_futile = count_shortfall(
+            search.quorums, {*search.primaries} - down - {search.redirector}
+        )
+        is_complete = is_futile or len(reports) == len(self._eligible_nodes(search))
         if not (is_complete or (route and _is_confirmed(route[0], search, reports))):
             return False
         earlier = self._loop.router.write_order.rerouted_to(pending)
@@ -253,6 +261,7 @@ class PrimarySearch:
         return report
 
     def _on_report(self, report: _Report, check: Pending) -> None:
+        report.is_down = isinstance(check.failure, ClusterUnreachableError)
         if (answer := read_answer(check)) is not None:
             report.reachable, report.is_silent = answer.reachable, False
             report.is_disk_full = answer.is_disk_full
@@ -285,7 +294,7 @@ def _is_cut_short(search: _Search, reports: dict[str, _Report]) -> bool:
 
 def _out_of_time(pending: Pending) -> Failed:
     redirect = pending.attempts[-1].reply
-    assert redirect is not None
+    assert isinstance(redirect, Failed)
     message = f"{redirect.message}; no time is left to find a node that reaches more"
     hint = "retry with a longer timeout"
     return Failed(pending.request.id, FailureKind.UNAVAILABLE, message, hint)

@@ -16,6 +16,7 @@ from kvctl_node.protocol.client_messages import (
     Failed,
     FailureCause,
     GetDone,
+    PutDone,
     PutsDone,
 )
 from kvctl_node.protocol.codec import MalformedFrameError
@@ -89,7 +90,6 @@ class ReplyHandler(Dispatcher):
             connection.recovered_at = now
             connection.mark_responsive()
         if type(reply) in pending.answer:
-            pending.reply = reply
             if remote_nodes := self.router.remote_nodes:
                 # A put may have been forwarded, and a scan page does not name its coordinator.
                 coordinator = getattr(reply, "coordinator", connection.name)
@@ -99,16 +99,31 @@ class ReplyHandler(Dispatcher):
                 len(reply.content) > SMALL_BYTES or self._reads.estimate
             ):
                 self._reads.on_response(pending, len(reply.content))
-            # If an abandoned attempt of an overwrite succeeds, its retry must end first (see
-            # `dispatch`).
-            attempts = pending.attempts
-            if not (attempts and pending.overwrites and connection.name in attempts.late):
+            if pending.attempts or (type(reply) is PutDone and reply.silent):
+                self._on_success(connection, pending, reply, now)
+            else:
+                pending.reply = reply
                 self._finish(pending, now)
         elif type(reply) is not Failed:
             self._on_connection_lost(connection, "sent a response of the wrong type", now)
         elif connection.name == pending.node and pending.reply is None:
             # A rejection of an abandoned attempt is ignored: it says nothing about the current one.
             self._on_failed(connection, pending, reply, now)
+
+    def _on_success(
+        self, connection: Connection, pending: Pending, reply: ClientReply, now: float
+    ) -> None:
+        """Handle a success that may leave an attempt to wait for, or a write to finish."""
+        is_late = connection.name in pending.attempts.late
+        is_only_attempt = not is_late and connection.name == pending.node and pending.reply is None
+        is_unfinished = isinstance(reply, PutDone) and reply.silent
+        if is_unfinished and is_only_attempt and self._may_finish_elsewhere(pending, now):
+            self._on_unfinished(pending, cast(PutDone, reply), now)
+            return
+        pending.reply = reply
+        if not (is_late and pending.overwrites):  # Its retry must end first (see `dispatch`).
+            self._dequeue(pending)
+            self._finish(pending, now)
 
     def _on_node_stopping(self, connection: Connection, rejected: Pending, now: float) -> None:
         """Reroute a request that a stopping node rejected, and those still queued for that node."""
@@ -199,19 +214,18 @@ class ReplyHandler(Dispatcher):
         is_repeatable = pending.is_movable and not (pending.is_update or pending.is_finishing)
         return is_repeatable and pending.has_time_to_finish(now, skew_s=self._skew_s)
 
-    def _on_unfinished(self, pending: Pending, failed: Failed, now: float) -> None:
-        """Retry a write that is stored on too few replicas, on one of those that stayed silent."""
-        pending.abandon_attempt(AttemptOutcome.UNFINISHED, reply=failed)
-        pending.insist_on_primaries()
+    def _on_unfinished(self, pending: Pending, reply: Failed | PutDone, now: float) -> None:
+        """Retry a write that is stored on too few primaries, on one of those that stayed silent."""
+        pending.leave_unfinished(reply)
         self.router.write_order.begin_finishing(pending)
         self._sweep_at = now  # This pins the key's other writes before a callback can add one.
-        self._primary_search().begin_finishing(pending, failed, now)
+        self._primary_search().begin_finishing(pending, reply, now)
 
     def _primary_search(self) -> PrimarySearch:
         if self._search is None:
             from kvctl.client.primary_search import PrimarySearch  # noqa: PLC0415 - keeps `kvctl get` fast
 
-            self._search = PrimarySearch(cast(RefreshLoop, self), self._assign, self._fail)
+            self._search = PrimarySearch(cast(RefreshLoop, self), self._assign, self._give_up)
         return self._search
 
     def _on_key_busy(
@@ -231,7 +245,7 @@ class ReplyHandler(Dispatcher):
             pending.begin_last_attempt(now, self.clock)
             connection.unsent.append(pending)
         else:
-            self._fail(pending, failed, now)
+            self._give_up(pending, failed, now)
 
     def _on_wrong_time(self, pending: Pending, failed: Failed, now: float) -> None:
         if isinstance(pending, PendingTime):

@@ -230,11 +230,17 @@ class Pending(msgspec.Struct, eq=False):
         """Let fallback nodes complete this request's quorum from now on."""
         self.request = msgspec.structs.replace(self.request, needs_primaries=False)
 
-    def insist_on_primaries(self) -> None:
-        """Accept only a coordinator that reaches a quorum of primaries, however slow it is."""
+    def leave_unfinished(self, reply: Failed | PutDone) -> None:
+        """Prepare a write's retry for a coordinator that reaches a quorum, however slow it is."""
+        self.abandon_attempt(AttemptOutcome.UNFINISHED, reply=reply)
         self.request = msgspec.structs.replace(
-            self.request, needs_primaries=True, may_redirect=False
+            self.request,
+            needs_primaries=True,
+            may_redirect=False,
+            checks_ttl=False,  # The first coordinator has accepted it.
+            stored_as=reply.stored_as,
         )
+        self.move(Event.LEFT_UNFINISHED)
 
     def lower_quorum(self, n: int) -> bool:
         """Recompute a named quorum for replication factor `n`. Return False if it already fits."""
@@ -433,7 +439,7 @@ class Pending(msgspec.Struct, eq=False):
         outcome: AttemptOutcome,
         *,
         avoids_node: bool = False,
-        reply: Failed | None = None,
+        reply: Failed | PutDone | None = None,
         route: tuple[str, ...] = (),
     ) -> None:
         """Add the current attempt to `attempts`. With `avoids_node`, its node gets no other."""
@@ -442,7 +448,11 @@ class Pending(msgspec.Struct, eq=False):
         self.attempts = self.attempts.add(Attempt(self.node, outcome, rules_out, reply, route))
 
     def abandon_attempt(
-        self, outcome: AttemptOutcome, *, avoids_node: bool = False, reply: Failed | None = None
+        self,
+        outcome: AttemptOutcome,
+        *,
+        avoids_node: bool = False,
+        reply: Failed | PutDone | None = None,
     ) -> None:
         """Stop waiting for the current attempt, which was sent and may have been applied."""
         self.record_attempt(outcome, avoids_node=avoids_node, reply=reply)

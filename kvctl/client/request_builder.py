@@ -581,7 +581,7 @@ def _add_expiry(pending: PendingPut, expiry: Expiry, started_ms: int) -> None:
     expires_ms = expiry.ms
     if expiry.is_relative:
         pending.ttl_ms, expires_ms = expiry.ms, started_ms + expiry.ms
-    *leading, may_redirect, needs_primaries, _ = msgspec.structs.astuple(pending.request)
+    *leading, may_redirect, needs_primaries, _, _ = msgspec.structs.astuple(pending.request)
     fields: tuple[Any, ...] = (*leading, expires_ms)
     pending.request = ClientExpiringPut(
         *fields,

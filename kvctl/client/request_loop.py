@@ -28,7 +28,7 @@ from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import concurrent_use_error
 from kvctl.client.hedging import ReadHedger
-from kvctl.client.outcome import Abandoned, abandon_request
+from kvctl.client.outcome import Abandoned, abandon_request, request_error
 from kvctl.client.request import Pending, PendingHealthCheck
 from kvctl.client.request_states import ASSIGNED, DONE
 from kvctl.client.routing import CONGESTION_MIN_REQUESTS
@@ -186,7 +186,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         self.router.invalidate_health_cache()
         reason = "the request was sent before a fork, so the parent process receives the response"
         for pending in list(self._in_flight.values()):
-            self._fail(pending, Abandoned(reason), self.monotonic())
+            self._fail(pending, request_error(pending, Abandoned(reason)), self.monotonic())
 
     def abandon(self, batch_callback: Callable[[Pending], None]) -> None:
         """Fail the requests of the batch that owns `batch_callback`, and ignore their responses."""

@@ -85,7 +85,7 @@ TRANSITIONS: Final[Mapping[State, Mapping[Event, State]]] = {
     State.FINISH_SEARCHING: _FINISH_ROUTED,
     State.FINISH_ASSIGNED: _FINISH_ROUTED,
     State.FINISH_DELAYED: _FINISH_ROUTED,
-    # A late success can complete a request whose retry is still in a connection's queue.
+    # A request that has ended may still be in a list of requests that are being rerouted.
     State.DONE: dict.fromkeys(_ROUTED, State.DONE),
 }
 """The next state, by state and event. In addition, every state can become DONE.

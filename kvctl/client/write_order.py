@@ -29,6 +29,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.client.connection import Connection
+from kvctl.client.outcome import standing_reply
 from kvctl.client.request import Pending
 from kvctl.client.request_states import Event
 from kvctl_node.errors import FailureKind, UnavailableError
@@ -140,7 +141,10 @@ class WriteOrder:
         released: list[int] = []
         for pending in [pending for pending in self.finishing if pending.done]:
             del self.finishing[pending]
-            if pending.failure is None and pending.node is not None:
+            has_retry_failed = pending.failure is not None or (
+                pending.reply is not None and pending.reply is standing_reply(pending)
+            )
+            if not has_retry_failed and pending.node is not None:
                 self._moved[pending.key] = _Move(pending.node, pinned_until)
                 self.is_pinning = True
             released += self._unblock(pending.key)

@@ -33,7 +33,7 @@ from kvctl.client.request import PendingGet, PendingPut
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import OutputError
 from kvctl.processes.polling import poll
-from kvctl_node.protocol.client_messages import TRACED, ClientPut, GetDone, PutDone
+from kvctl_node.protocol.client_messages import TRACED, ClientPut, Failed, GetDone, PutDone
 from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind, encode_trace
 from kvctl_node.protocol.request_facts import EXPLAIN, ExplainRequest, RequestFacts
 from kvctl_node.protocol.trace_messages import TRACE, TraceAnswer, TraceRequest, request_span_id
@@ -114,7 +114,8 @@ class RequestTrace:
         return [
             attempt.reply.message
             for attempt in attempts
-            if attempt.reply is not None and attempt.outcome is AttemptOutcome.LACKED_PRIMARIES
+            if isinstance(attempt.reply, Failed)
+            and attempt.outcome is AttemptOutcome.LACKED_PRIMARIES
         ]
 
     def _last_request(self) -> PendingPut | PendingGet | None:

@@ -21,8 +21,8 @@ While a primary is unreachable, no record becomes stable, so the log grows. Its 
 * A request that was sent once and answered has a single dot, which any retry finds. If such records
   exceed the cap, the oldest are evicted until half of the cap remains. These evictions are logged
   as events.
-* A request that was retried, or whose outcome was indeterminate, may have a second dot that is live
-  on an unreachable replica. Its record is *pinned*: it is not evicted until it is stable.
+* A request that was retried, left unfinished or indeterminate may have a second dot that is live on
+  an unreachable replica. Its record is *pinned*: it is not evicted until it is stable.
 
 After a restart, a node does not know which requests it had answered. It therefore pins the last
 records that it applied to a key before it evicts any (`pin_after_restart`). This pin can come too
@@ -66,7 +66,7 @@ class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True, order=True
     attempt: int
     """The client's attempt number. Any value other than 0 pins the record.
 
-    It is also 1 for a first attempt with an indeterminate outcome (see `IdempotencyLog.pin`), and
+    It is also 1 for a first attempt that the client may retry (see `IdempotencyLog.pin`), and
     `BEFORE_RESTART` for one that its coordinator may not have answered before restarting.
     """
     basis: int
@@ -134,8 +134,8 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
     def pin(self, client: int, sequence: int, *, entries_max: int) -> IdempotencyLog:
         """Return a copy in which the request's records are kept until they are stable.
 
-        Use this method when the client did not receive a success response, and so may retry at
-        replicas that have not seen the write. The log is unchanged if it has no room.
+        Use this method when the client may retry at replicas that have not seen the write. The log
+        is unchanged if it has no room.
         """
         if not self.has_room(entries_max=entries_max):
             return self

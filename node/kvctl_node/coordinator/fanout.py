@@ -1,8 +1,8 @@
 """Fan-out of a put to the other replicas.
 
 A put is sent to each remote data center once, and a replica there relays it to the others. A retry
-uses a different relay. Every replica responds directly to the coordinator, which stores a hint for
-any that does not.
+is sent to every replica directly, because any relay may be what failed the earlier attempt. Every
+replica responds directly to the coordinator, which stores a hint for any that does not.
 
 The message to a fallback names the unreachable primary that it replaces. For a primary without a
 fallback, the coordinator stores the hint itself. If all replicas in a data center miss the put,
@@ -21,14 +21,17 @@ from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPut
 
 
 def fan_out(
-    here: CoordinatingNode, plan: ReplicaPlan, message: ReplicaPut | ReplicaPuts, attempt: int = 0
+    here: CoordinatingNode,
+    plan: ReplicaPlan,
+    message: ReplicaPut | ReplicaPuts,
+    is_retry: bool = False,
 ) -> None:
     """Send `message` to every other node in `plan`. HOT PATH."""
-    fallbacks = plan.fallbacks
-    if not (fallbacks or plan.relays or plan.read_subplan):
+    fallbacks, relays = plan.fallbacks, () if is_retry else plan.relays
+    if not (fallbacks or relays or plan.read_subplan):
         here.outbox.send_to_all(plan.others, message)
         return
-    relayed = {node for owners in plan.relays for node in owners}
+    relayed = {node for owners in relays for node in owners}
     direct = [node for node in plan.others if node not in relayed]
     read_replicas = plan.read_plan.by_node
     for node in direct:
@@ -40,10 +43,8 @@ def fan_out(
     # Replicas that cannot report their previous versions are sent the put last.
     others = [node for node in direct if node not in read_replicas]
     here.outbox.send_to_all(others, msgspec.structs.replace(message, report=False))
-    for owners in plan.relays:
-        relay = owners[attempt % len(owners)]
-        onward = tuple(node for node in owners if node != relay)
-        here.outbox.send(relay, RelayedPut(here.name, message, onward))
+    for relay, *onward in relays:
+        here.outbox.send(relay, RelayedPut(here.name, message, tuple(onward)))
 
 
 def store_hints_for_unreachable(

@@ -8,7 +8,8 @@ steps keep a request on primaries for as long as that is possible:
    (`kvctl.client.primary_search`), and drops the flag if there is none.
 2. A forwarder picks the target that reaches the most primaries (`forwarding`).
 3. A coordinator waits for the primaries that it reaches, even if fallback nodes respond first. It
-   stops waiting shortly before its deadline, so a silent primary does not fail the request.
+   stops waiting shortly before its deadline, so a silent primary does not fail the request. A put
+   then names the silent primaries, and the client finishes it there if it can (`unfinished_put`).
 
 A plan without unreachable primaries involves none of this.
 """

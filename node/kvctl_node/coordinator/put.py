@@ -430,7 +430,7 @@ class PutCoordinator(RequestCoordinator):
             state is _OVERWRITING or self._seeks_proof,
             fingerprint_log(minted.base.recent),
         )
-        fan_out(here, plan, message, self._request.attempt)
+        fan_out(here, plan, message, self._request.attempt > 0)
         if plan.degraded:
             store_hints_for_unreachable(here, plan, self._partition, self._request.key, now)
         self._check_acks(now)
@@ -562,14 +562,20 @@ class PutCoordinator(RequestCoordinator):
             self._state = _DRAINING
         if type(reply) is PutDone:
             self._record_write_event(is_confirmed=True)
+            if reply.silent:
+                self._pin_request_id()
             return
         indeterminate = put_responses.is_indeterminate(reply)
         if indeterminate or self.origin.stored:
-            request = self._request
-            target = (self.here.replica, self._partition, request.key)
-            pin_idempotency_record(*target, (request.client, request.sequence))
+            self._pin_request_id()
         if indeterminate and state is not _READING and state is not _PREPARING:
             self._record_write_event(is_confirmed=False)
+
+    def _pin_request_id(self) -> None:
+        """Keep the put's idempotency record, because a retry may give the put a second dot."""
+        request = self._request
+        target = (self.here.replica, self._partition, request.key)
+        pin_idempotency_record(*target, (request.client, request.sequence))
 
     def _record_write_event(self, *, is_confirmed: bool) -> None:
         outbox, acked = self.here.outbox, self._quorum.acked
@@ -586,7 +592,8 @@ class PutCoordinator(RequestCoordinator):
         elif self.actor_epoch == replica.identity.actor_epoch or replica.reapply(
             self._partition, self._request.key, self._minted.record
         ):
-            self.respond(self._success())
+            done = self._success()
+            self.respond(self._offer_retry(done) if done.hinted else done)
         else:
             self.respond(put_responses.local_copy_lost(self.origin.request_id, self.here.name))
 
@@ -627,9 +634,15 @@ class PutCoordinator(RequestCoordinator):
         failure = put_responses.replication_failure(
             self.origin.request_id, self._quorum, reads, self._plan, timed_out=self.timed_out
         )
-        if self._state in (_REPLICATING, _OVERWRITING) and not self._refused_by:
-            failure = offer_retry(self.here, self._request, self._plan, self._quorum, failure)
+        if self._state in (_REPLICATING, _OVERWRITING):
+            failure = self._offer_retry(failure)
         self.respond(failure if reads is None else self._note_sufficient_w(failure, reads))
+
+    def _offer_retry[Response: (Failed, PutDone)](self, reply: Response) -> Response:
+        if self._refused_by:
+            return reply
+        recent = b"" if self.id & ROUND_BITS else self._minted.record.recent
+        return offer_retry(self.here, self._request, self._plan, self._quorum, reply, recent)
 
     def _note_sufficient_w(self, failure: Failed, reads: Quorum) -> Failed:
         return put_responses.note_sufficient_w(

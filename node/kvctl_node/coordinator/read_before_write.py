@@ -92,7 +92,7 @@ _OVERWRITE: Final = int(PutKind.OVERWRITE)
 
 def as_retry(request: ClientPut) -> ClientPut:
     """Return `request` marked as a retry, so that it looks for an already stored version."""
-    return request if request.attempt else msgspec.structs.replace(request, attempt=1)
+    return msgspec.structs.replace(request, attempt=request.attempt or 1, stored_as=None)
 
 
 class PriorRead(ReadResolver):
@@ -204,9 +204,17 @@ class PriorRead(ReadResolver):
         """Return whether it is safe to apply the retry as a new write.
 
         It is safe if no earlier attempt can have been applied and the idempotency log has room.
+        If the only such attempt has a known timestamp, no allowance for clock skew is needed.
         """
         request, recent, here = self._request, self.idempotency_log, self._here
-        skew_ms, entries_max = here.timing.clock_skew_ms, here.limits.recent_requests_max
-        return recent.has_room(entries_max=entries_max) and recent.proves_not_applied(
-            request.client, request.sequence, request.started_ms, skew_ms
+        started_ms, skew_ms = request.started_ms, here.timing.clock_skew_ms
+        if request.stored_as is not None:
+            stored_ms, actor, counter = request.stored_as
+            if self.merged.context.covers(actor, counter):
+                return False  # A client has read the first attempt elsewhere, and superseded it.
+            if request.attempt == 1:
+                started_ms, skew_ms = stored_ms, 0
+        has_room = recent.has_room(entries_max=here.limits.recent_requests_max)
+        return has_room and recent.proves_not_applied(
+            request.client, request.sequence, started_ms, skew_ms
         )

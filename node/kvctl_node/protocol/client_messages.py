@@ -25,6 +25,9 @@ HEALTH_CHECK_PREFIX = b".kvctl/health-check/"
 TRACED: Final = 1 << 62
 """The ID bit that marks a request or message as traced (see `trace_messages`)."""
 
+StoredAs = tuple[int, str, int]
+"""The timestamp of a put's idempotency record, followed by its dot."""
+
 
 class PutKind(IntEnum):
     """The versions that a put supersedes."""
@@ -87,6 +90,9 @@ class _PutFlags(_Redirectable, frozen=True, gc=False, kw_only=True):
     checks_ttl: bool = False
     """Whether `expires_ms` is a TTL added to the client's clock. The node then rejects the put
     with cause 16 if `started_ms` is more than `timing.clock_skew_ms` in the past."""
+    stored_as: StoredAs | None = None
+    """For a retry, the `stored_as` of the reply to the first attempt. It lets a node rule out that
+    attempt on a busy key, and recognize a write that has superseded it."""
 
 
 class ClientPut(_PutFlags, array_like=True, frozen=True, gc=False, tag=1):
@@ -312,6 +318,14 @@ class PutDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=33):
     backlogged: tuple[str, ...] = ()
     """The primary replicas that rejected an overwrite because of a flush backlog, if fewer than R
     others reported their versions. A version that only they hold remains as a sibling."""
+    silent: tuple[str, ...] = ()
+    """If fallback nodes completed the quorum despite `needs_primaries`, the primary replicas that
+    did not respond and may have a quorum of their own. The write has succeeded, but reads there
+    miss it unless you retry it as described for `Failed.coordinator`."""
+    primary_quorums: tuple[PrimaryQuorum, ...] = ()
+    """With `silent`, as in `Failed`."""
+    stored_as: StoredAs | None = None
+    """With `silent`, as in `Failed`."""
 
 
 @final
@@ -442,6 +456,9 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     `attempt`, on a silent node that reaches the `primary_quorums`."""
     is_referral: bool = False
     """True if `hint` only advises checking the nodes and the network faults."""
+    stored_as: StoredAs | None = None
+    """With `coordinator`, the timestamp, actor and counter under which it stored a first attempt,
+    or nil. Copy it to the retry."""
 
     @property
     def advice(self) -> Hint:

@@ -244,7 +244,7 @@ def test_resumed_node_is_not_late():
 )
 def test_redirect_flags_follow_every_released_field(message):
     fields = [field.name for field in msgspec.structs.fields(message)]
-    later = [] if message is ClientGet else ["checks_ttl"]
+    later = [] if message is ClientGet else ["checks_ttl", "stored_as"]
     assert fields[fields.index("may_redirect") + 1 :] == ["needs_primaries", *later]
 
 

@@ -1,6 +1,9 @@
 """The client's one retry of a write that a coordinator stored, but could not finish."""
 
+from statistics import median
+
 import pytest
+from msgspec.structs import replace
 
 from kvctl.analysis.keys.history_text import describe_write
 from kvctl.analysis.keys.key_history import trace_history
@@ -9,6 +12,7 @@ from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.network import LinkQuality
 from kvctl.transfer.writes.unknown_attempt import UnknownAttempt
 from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.errors import FailureKind, IndeterminateError
 from kvctl_node.protocol.client_messages import Failed, PutDone
@@ -43,6 +47,12 @@ class CutCluster(Cluster):
         self.heal()
         self.run_for(RECOVERY_S)
         return sorted(self.client.get(self.key, r=3).values)
+
+    def put_with(self, node, value, **fields):
+        """Send a put of the key from client 9 straight to a node, and return the reply."""
+        request = replace(self.put_request("k", value, client=9, sequence=1), **fields)
+        self.send(node, request)
+        return self.await_reply(request.id)
 
     def siblings_on(self, node):
         record = self.hosts[node].storage.get(self.ring.partition_of(self.key), self.key)
@@ -253,6 +263,139 @@ def test_three_sides_leave_the_outcome_unknown():
     assert [sibling.value for sibling in cluster.siblings_on(cluster.second)] == [b"old"]
 
 
+# ---------------------------------------------------------------- a half-noticed partition
+
+
+def half_noticed():
+    """Return a cluster whose first primary has replaced the third, and has just lost the second."""
+    cluster = CutCluster(is_cut=False)
+    cluster.cut.update([(cluster.first, cluster.third), (cluster.third, cluster.first)])
+    cluster.run_for(DETECTION_S)
+    cluster.client.put(cluster.key, "old")  # The fallback node now has the key.
+    cluster.puts.clear()
+    cluster.isolate([cluster.first, *cluster.fallbacks])
+    return cluster
+
+
+def test_a_write_that_a_fallback_node_acknowledged_is_finished_on_the_primaries():
+    cluster = half_noticed()
+    result = cluster.client.put(cluster.key, "new")
+    assert {*result.acked} == {cluster.second, cluster.third}
+    assert cluster.attempts == [(cluster.first, 0), (cluster.second, 1)]
+    cluster.client.delete(cluster.key)
+    assert cluster.values_after_heal() == []
+
+
+@pytest.mark.parametrize("needs_primaries", [True, False])
+def test_the_acknowledgment_names_the_silent_primaries_and_pins_the_id(needs_primaries):
+    cluster = half_noticed()
+    reply = cluster.put_with(cluster.first, "new", needs_primaries=needs_primaries)
+    assert isinstance(reply, PutDone)
+    assert reply.silent == ((cluster.second, cluster.third) if needs_primaries else ())
+    record = cluster.hosts[cluster.first].storage.get(cluster.ring.partition_of(b"k"), b"k")
+    assert decode_idempotency_log(record.recent).has_pins == needs_primaries
+
+
+@pytest.mark.parametrize("lost", [ReplicaGet, ReplicaPut])
+def test_the_acknowledgment_stands_if_the_retry_fails(lost):
+    cluster = half_noticed()
+    cluster.tap = lambda sender, _, message: sender == cluster.first or type(message) is not lost
+    assert cluster.client.put(cluster.key, "new").coordinator == cluster.first
+    assert cluster.attempts[1] == (cluster.second, 1)
+    cluster.puts.clear()
+    cluster.tap = None
+    cluster.client.put(cluster.key, "later")
+    assert cluster.attempts[0] == (cluster.first, 0), "the key must not move to the failed retry"
+
+
+def test_an_acknowledged_write_waits_until_its_unanswered_retry_has_expired():
+    cluster = half_noticed()
+    with cluster.client.batch() as batch:
+        put = batch.put(cluster.key, "new")
+        while len(cluster.puts) < 2:
+            batch.wait(0.0001)
+        cluster.pause(cluster.second)
+    assert put.result().coordinator == cluster.first
+    assert put.finished_at - put.started_at >= DEFAULT_TIMEOUT_S
+
+
+def test_an_acknowledged_write_that_is_abandoned_during_its_retry_has_an_unknown_outcome():
+    cluster = half_noticed()
+    with cluster.client.batch(raise_errors=False) as batch:
+        put = batch.put(cluster.key, "new")
+        while len(cluster.puts) < 2:
+            batch.wait(0.0001)
+        cluster.client._loop.withdraw([put], "canceled")
+        batch.outstanding = 0
+    assert isinstance(put.error, IndeterminateError)
+
+
+def test_the_retry_does_not_replace_a_write_that_has_superseded_the_first_attempt():
+    cluster = half_noticed()
+    other = cluster.driver.client("other")
+    with cluster.client.batch() as batch:
+        put = batch.put(cluster.key, "new")
+        batch.wait(0.1)
+        seen = other.get(cluster.key, r=1, via=cluster.first)
+        assert seen.value == b"new"
+        other.put(cluster.key, "successor", context=seen.context, via=cluster.second)
+    assert (put.result().coordinator, cluster.attempts[-1]) == (cluster.first, (cluster.second, 1))
+    assert cluster.values_after_heal() == [b"successor"]
+
+
+def test_a_dead_and_a_paused_replica_delay_a_write_only_until_the_fallback_node_counts():
+    cluster = CutCluster(is_cut=False)
+    cluster.kill(cluster.third)
+    cluster.run_for(DETECTION_S)
+    cluster.client.put(cluster.key, "old")
+    cluster.pause(cluster.second)
+    result, took_s = cluster.timed_put()
+    assert result.coordinator == cluster.first
+    assert 1.5 < took_s < 1.8
+
+
+# ---------------------------------------------------------------- a busy key
+
+
+def write_from_many_clients(cluster, node):
+    """Write the key until the oldest request IDs are evicted, within the allowance for skew."""
+    for number in range(140):
+        assert isinstance(cluster.put(node, "k", "other", client=100 + number), PutDone)
+
+
+def test_a_write_of_a_busy_key_is_finished():
+    cluster = CutCluster(is_cut=False)
+    write_from_many_clients(cluster, cluster.first)
+    cluster.cut_off_first()
+    assert cluster.client.put(cluster.key, "new").coordinator == cluster.second
+    cluster.client.delete(cluster.key)
+    assert cluster.values_after_heal() == []
+
+
+def test_a_retry_is_not_applied_again_after_its_first_attempt_was_evicted():
+    cluster = CutCluster(is_cut=False)
+    cluster.put_with(cluster.first, "once")
+    record = cluster.hosts[cluster.first].storage.get(cluster.ring.partition_of(b"k"), b"k")
+    applied = decode_idempotency_log(record.recent).applied[-1]
+    stored_as = applied.stamp_ms, "pruned actor", applied.counter
+    write_from_many_clients(cluster, cluster.first)
+    reply = cluster.put_with(cluster.second, "once", attempt=1, stored_as=stored_as)
+    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    assert cluster.values_after_heal() == [b"other"]
+
+
+def test_only_the_first_attempt_has_a_known_time():
+    cluster = CutCluster(is_cut=False)
+    write_from_many_clients(cluster, cluster.first)
+    stored_as = cluster.now.wall_ms, "unknown actor", 1
+    reply = cluster.put_with(cluster.second, "new", attempt=2, stored_as=stored_as)
+    assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
+    cluster.tap = lambda _, __, message: type(message) is not ReplicaPut
+    cluster.run_for(1)
+    reply = cluster.put_with(cluster.second, "new", attempt=1)
+    assert reply.silent and reply.stored_as is None
+
+
 # ---------------------------------------------------------------- later writes of the key
 
 
@@ -290,6 +433,15 @@ def test_the_concurrent_writes_of_a_busy_key_all_succeed_in_order():
 
 
 # ---------------------------------------------------------------- the documented exceptions
+
+
+def test_a_coordinator_that_can_only_send_leaves_the_write_that_it_missed():
+    cluster = CutCluster(is_cut=False)
+    cluster.cut.update((node, cluster.first) for node in cluster.hosts if node != cluster.first)
+    cluster.client.put(cluster.key, "missed", via=cluster.second)
+    with pytest.raises(IndeterminateError):
+        cluster.client.put(cluster.key, "new")
+    assert cluster.values_after_heal() == [b"missed", b"new"]
 
 
 def test_the_first_attempt_returns_if_the_retry_is_only_overtaken():
@@ -349,3 +501,34 @@ def test_a_new_client_avoids_a_first_replica_that_does_not_answer(fault):
         put_as_the_cli_does(cluster)
         assert cluster.time_s - began_s < 1
     assert cluster.first not in {node for node, _ in cluster.puts}
+
+
+@pytest.mark.parametrize("fault", ["pause", "delay", "drop"])
+def test_a_new_client_soon_turns_to_the_second_replica(fault):
+    cluster = CutCluster(is_cut=False)
+    if fault == "pause":
+        cluster.pause(cluster.first)
+    else:
+        link_fault = StreamFault(drop=fault == "drop", delay_s=0.1)
+        cluster.driver.links.faults[cluster.first, CLIENT] = link_fault
+    times_s = []
+    for _ in range(5):
+        began_s = cluster.time_s
+        assert put_as_the_cli_does(cluster) == cluster.second
+        times_s.append(cluster.time_s - began_s)
+    assert median(times_s) < 0.1
+
+
+def test_a_new_client_keeps_the_first_replica_if_all_are_equally_slow():
+    cluster = CutCluster(is_cut=False)
+    for node in cluster.hosts:
+        cluster.driver.links.faults[node, CLIENT] = StreamFault(delay_s=0.12)
+    assert {put_as_the_cli_does(cluster) for _ in range(5)} == {cluster.first}
+
+
+def test_a_new_client_uses_another_node_if_no_replica_answers():
+    cluster = CutCluster(is_cut=False)
+    for node in cluster.primaries:
+        cluster.driver.links.faults[node, CLIENT] = StreamFault(drop=True)
+    put_as_the_cli_does(cluster)
+    assert {node for node, _ in cluster.puts} <= {*cluster.fallbacks}

@@ -3,7 +3,7 @@
 import argparse
 import sys
 
-from tests.simulation.primary_quorums.fault_starts import draw_start, run_start
+from tests.simulation.primary_quorums.fault_starts import draw_edge, draw_start, run_start
 from tests.simulation.primary_quorums.faults import draw_scenario
 from tests.simulation.primary_quorums.own_writes import draw_splits, run_splits
 from tests.simulation.primary_quorums.rule import find_violations
@@ -20,9 +20,11 @@ def main() -> int:
     failed = 0
     for seed in range(options.start, options.start + options.seeds):
         scenario, start, splits = draw_scenario(seed), draw_start(seed), draw_splits(seed)
+        edge = draw_edge(seed)
         results = [
             (scenario, find_violations(scenario)),
             (start, run_start(start).violations),
+            (edge, run_start(edge).violations),
             (splits, run_splits(splits).violations),
         ]
         if failures := [(case, violations) for case, violations in results if violations]:

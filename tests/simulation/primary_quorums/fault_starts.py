@@ -1,18 +1,19 @@
 """Sequential clients that keep writing while faults begin, last and end.
 
 Each client has keys of its own. It overwrites or deletes one, reads it back, and goes on to the
-next. The clients are long-lived, or new for each request as in a script or the CLI. These
-properties must hold:
+next. The clients are long-lived, or new for each request as in a script or the CLI. A partition may
+grow in steps, so that the nodes notice one lost peer before another. These properties must hold:
 
 1. Under one partition or isolation, a write whose key has a quorum of primary replicas on one side
-   never has an unknown outcome. A moving range needs a quorum of both of its replica sets.
+   never has an unknown outcome, and is never left to fallback nodes. A moving range needs a quorum
+   of both of its replica sets.
 2. A read returns the client's last write, or is marked as possibly stale.
 3. After the heal, a key whose writes all succeeded has its last value: it has no sibling, and does
    not return if it was deleted.
 
 The exceptions are those of `kvctl help guarantees`. The first property leaves out a client whose
-round trip exceeds `ROUND_TRIP_MAX_S`, and the others a key that fallback nodes have accepted a
-write for.
+round trip exceeds `ROUND_TRIP_MAX_S`, and a write through a node that has missed the previous one
+because it can only send. The others leave out a key that fallback nodes have accepted a write for.
 """
 
 import random
@@ -24,13 +25,17 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from kvctl.client import Client, Pending, PutResult
+from kvctl.client import Client, Pending, PutResult, timeouts
 from kvctl.client.client import DEFAULT_TIMEOUT_S, prefer_first_replica
 from kvctl.client.replies import ReplyHandler
+from kvctl.client.routing import Router
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.driver import Driver
+from kvctl_node.coordinator import put, unfinished_put
+from kvctl_node.coordinator.fanout import fan_out
 from kvctl_node.errors import IndeterminateError, StoreError
+from kvctl_node.protocol.client_messages import Failed, PutDone
 from kvctl_node.topology.cluster_map import Phase
 from tests.simulation.primary_quorums.faults import Faults, draw_scenario
 from tests.support.held_change import hold_change
@@ -39,6 +44,8 @@ CLIENT_KINDS = ("long-lived", "script", "cli") * 2
 KEYS_PER_CLIENT = 3
 HEALTHY_S, FAULT_S, HEALED_S = 1.0, 7.0, 3.0
 RECOVERY_S = 8
+BUSY_S = 2.5
+"""The time for which a busy client writes without a pause. It includes the start of the fault."""
 ROUND_TRIP_MAX_S = 0.5
 
 
@@ -54,10 +61,42 @@ class Start:
     leaving: str = ""
     """A node whose removal is in progress throughout the run."""
     round_trip_s: float = 0.0
+    first_step: Faults | None = None
+    """Some of the cuts, which begin `step_s` before the others."""
+    step_s: float = 0.0
+    dc: str = ""
+    """The data center of each node, if there are several."""
+    has_busy_key: bool = False
+    """Whether one more client writes a single key so often that its request IDs are evicted."""
 
     @property
     def quorum(self) -> int:
         return self.n // 2 + 1
+
+
+def draw_edge(seed: int) -> Start:
+    """Return a partition that the nodes notice piecemeal, or that defeats a simple retry."""
+    rng = random.Random(f"fault edges {seed}")
+    kind = rng.choice(["large", "steps", "steps", "one-way", "data centers"])
+    dc = rng.choice(["aaabbb", "aaaabbbb"]) if kind == "data centers" else ""
+    count = len(dc) or (rng.randint(11, 13) if kind == "large" else rng.randint(5, 7))
+    nodes = rng.sample([f"n{number + 1}" for number in range(count)], count)
+    size = {"one-way": 1, "data centers": 2, "large": count // 2}.get(
+        kind, rng.randint(2, count // 2)
+    )
+    minority, majority = nodes[:size], nodes[size:]
+    start = Start(seed, count, 6 if dc else 3, Faults().partition(minority, majority), dc=dc)
+    start.round_trip_s = rng.choice([0, 0, 0, 0.1, 0.4])
+    start.has_busy_key = not start.round_trip_s and rng.random() < 0.4
+    if kind == "one-way":
+        end = rng.randrange(2)
+        start.faults.cuts = {link for link in start.faults.cuts if link[end] in minority}
+    elif kind == "steps":
+        start.first_step = Faults().partition(
+            minority, majority[: rng.randint(1, len(majority) - 1)]
+        )
+        start.step_s = rng.uniform(0.3, 3)
+    return start
 
 
 def draw_start(seed: int) -> Start:
@@ -89,6 +128,8 @@ class _Key:
     replica_sets: list[set[str]]
     values: tuple[bytes, ...] = ()
     """What a read must return."""
+    missed_by: set[str] = field(default_factory=set)
+    """The replicas that the coordinator of the last write could not send to."""
     is_judged: bool = True
     """False once a write has had an unknown outcome, or has needed a fallback node."""
 
@@ -96,7 +137,7 @@ class _Key:
 class _Run:
     def __init__(self, start: Start) -> None:
         self.start, self.outcome = start, Outcome()
-        quorum = {"n": start.n, "r": start.quorum, "w": start.quorum}
+        quorum = {"n": start.n, "r": start.quorum, "w": start.quorum, "dc": start.dc}
         self.cluster = SimulatedCluster(start.nodes, mode="sloppy", seed=start.seed, **quorum)
         if start.leaving:
             hold_change(self.cluster, Phase.PENDING, remove=[start.leaving])
@@ -111,8 +152,13 @@ class _Run:
                 driver.spawn(kind, partial(self._work, f"{kind} {number}"))
                 for number, kind in enumerate(CLIENT_KINDS)
             ]
+            if self.start.has_busy_key:
+                tasks.append(driver.spawn("cli", partial(self._work, "cli busy", is_busy=True)))
             self._slow_down_clients()
             cluster.run_for(HEALTHY_S + random.Random(self.start.seed).random())
+            if self.start.first_step is not None:
+                self.start.first_step.inject(cluster, driver)
+                cluster.run_for(self.start.step_s)
             faults.inject(cluster, driver)
             cluster.run_for(FAULT_S)
             faults.heal(cluster, driver)
@@ -134,9 +180,11 @@ class _Run:
                     for link in ((f"{kind} {number}", node), (node, f"{kind} {number}")):
                         self.driver.links.faults[link] = StreamFault(delay_s=delay_s)
 
-    def _work(self, name: str) -> None:
+    def _work(self, name: str, *, is_busy: bool = False) -> None:
         rng = random.Random(f"{self.start.seed} {name}")
-        keys = [self._new_key(f"{name}/{number}") for number in range(KEYS_PER_CLIENT)]
+        numbers = [rng.randrange(100)] if is_busy else range(KEYS_PER_CLIENT)
+        keys = [self._new_key(f"{name}/{number}") for number in numbers]
+        busy_until_s = self.cluster.time_s + BUSY_S * is_busy
         connections = self._connections(name)
         while self.is_running:
             key, value = rng.choice(keys), rng.choice([None, b"%d" % rng.getrandbits(32)])
@@ -144,6 +192,8 @@ class _Run:
                 if name.startswith("cli"):
                     prefer_first_replica(client, key.name, DEFAULT_TIMEOUT_S)
                 self._write(client, key, value)
+            if self.cluster.time_s < busy_until_s:
+                continue
             if rng.random() < 0.3:
                 with next(connections) as client:
                     self._read(client, key)
@@ -177,22 +227,38 @@ class _Run:
         self.outcome.violations.append(f"{time_s:.2f} s: {key.name!r} on {where} {problem}")
 
     def _write(self, client: Client, key: _Key, value: bytes | None) -> None:
-        client.remember(8)
+        client.remember(64)
         start = self.start
+        is_prompt = start.round_trip_s <= ROUND_TRIP_MAX_S
+        is_guaranteed = start.is_one_partition and is_prompt and self._has_quorum(key)
         try:
             result = client.delete(key.name) if value is None else client.put(key.name, value)
         except IndeterminateError as error:
             key.is_judged = False
-            is_prompt = start.round_trip_s <= ROUND_TRIP_MAX_S
-            if start.is_one_partition and is_prompt and self._has_quorum(key):
+            if is_guaranteed and not self._began_on_a_deaf_node(client, key):
                 self._report(key, f"has an unknown outcome: {error.message}")
         except StoreError:
             pass  # The write was not applied, so the key must keep its value.
         else:
             key.values = () if value is None else (value,)
-            key.is_judged &= self._has_primary_quorum(key, result)
+            key.missed_by = {to for by, to in self.cluster.cut if by == result.coordinator}
+            if not self._has_primary_quorum(key, result):
+                key.is_judged = False
+                if is_guaranteed:
+                    self._report(key, f"was left to fallback nodes: {result.acked}")
             retried = [sent for sent in client.remembered if sent.attempts.unfinished is not None]
             self.outcome.finished_writes += len(retried)
+
+    def _began_on_a_deaf_node(self, client: Client, key: _Key) -> bool:
+        """Return whether the last write's first coordinator can send, but missed the one before."""
+        senders = key.missed_by - {
+            by for by, to in self.start.faults.cuts if to not in key.missed_by
+        }
+        write = next(sent for sent in reversed(client.remembered) if sent.writes)
+        return (
+            write.attempts.unfinished is not None
+            and write.attempts.unfinished.coordinator in senders
+        )
 
     def _has_primary_quorum(self, key: _Key, result: PutResult) -> bool:
         return len(key.replica_sets[0].intersection(result.acked)) >= self.start.quorum
@@ -225,10 +291,38 @@ def never_finish_a_write(patch: pytest.MonkeyPatch) -> None:
 
 def finish_as_a_new_write(patch: pytest.MonkeyPatch) -> None:
     """Give the retry another request ID, so that nothing ties the first attempt's copy to it."""
-    insist_on_primaries = Pending.insist_on_primaries
+    leave_unfinished = Pending.leave_unfinished
 
-    def change_id(pending: Pending) -> None:
-        insist_on_primaries(pending)
+    def change_id(pending: Pending, reply: Failed | PutDone) -> None:
+        leave_unfinished(pending, reply)
         pending.request = replace(pending.request, client=pending.request.client ^ 1)
 
-    patch.setattr(Pending, "insist_on_primaries", change_id)
+    patch.setattr(Pending, "leave_unfinished", change_id)
+
+
+def leave_a_write_to_fallback_nodes(patch: pytest.MonkeyPatch) -> None:
+    """Make a coordinator offer a retry only if the put has failed."""
+    is_unfinished = unfinished_put._is_unfinished
+    patch.setattr(
+        unfinished_put,
+        "_is_unfinished",
+        lambda request, tally, reply: (
+            type(reply) is Failed and is_unfinished(request, tally, reply)
+        ),
+    )
+
+
+def relay_a_retry(patch: pytest.MonkeyPatch) -> None:
+    """Send a retry to another data center through one relay, like a first attempt."""
+    patch.setattr(put, "fan_out", lambda here, plan, message, _: fan_out(here, plan, message))
+
+
+def forget_when_a_write_was_stored(patch: pytest.MonkeyPatch) -> None:
+    """Make a retry allow for clock skew when it looks for the first attempt."""
+    patch.setattr(unfinished_put, "_find_stored_as", lambda *_: None)
+
+
+def retry_through_any_node(patch: pytest.MonkeyPatch) -> None:
+    """Make a new client retry a write without having learned the key's replicas."""
+    patch.setattr(timeouts, "_may_need_retry", lambda *_: False)
+    patch.setattr(Router, "needs_topology_to_retry", False)

@@ -99,7 +99,7 @@ def pin_idempotency_record(
 ) -> None:
     """Keep a request's idempotency record, if any, until all replicas have it.
 
-    `request` is (client, sequence). The client received no acknowledgment and may retry.
+    `request` is (client, sequence). The client may retry it on other replicas.
     """
     local = replica.read_or_none(partition, key)
     if local is None or not replica.storage.accepts_writes():
