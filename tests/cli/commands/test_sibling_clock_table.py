@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.keys.write_clock import Dot, WriteClock, clock_of_spans
-from kvctl.cli.render.sibling_clocks import draw_clocks
+from kvctl.cli.render.sibling_clocks import draw_clocks, draw_legend
 
 NODES = ("n1", "n2", "n3")
 ANCESTORS = st.sets(st.tuples(st.sampled_from(NODES), st.integers(1, 4)))
@@ -49,3 +49,15 @@ def test_columns_that_do_not_fit_continue_below(monkeypatch: pytest.MonkeyPatch)
     lines = draw(*(SiblingVersion((node, 5), node * 10) for node in NODES))
     assert [line.split() for line in lines[:4:2]] == [["n1:5", "n2:5"], ["n3:5"]]
     assert len(lines[1]) == 53
+
+
+def test_a_terminal_without_unicode_gets_ascii_marks() -> None:
+    class Terminal(io.TextIOWrapper):
+        def isatty(self) -> bool:
+            return True
+
+    terminal = Terminal(io.BytesIO(), encoding="latin-1")
+    versions = [SiblingVersion((node, 5), "v", clock=clock_of({(node, 5)})) for node in NODES]
+    conflict = KeyConflict("k", KEY_CLOCK, tuple(versions))
+    text = "".join([*draw_clocks(conflict, {}, terminal), *draw_legend([conflict], terminal)])
+    assert text.isascii() and "5 ....@" in text and "@ missing" in text

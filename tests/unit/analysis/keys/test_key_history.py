@@ -115,7 +115,9 @@ def test_a_write_concurrent_with_an_increment_is_a_sibling_only_if_its_type_diff
         second = write_event("n3", 2, 1, version=[["n3", 1]], **later)
         _, description = map(describe_write, trace_effects(extract_writes([first, second])))
         assert "had not seen n1:1" in description
-        assert ("combine" in description or "survives" in description) != has_siblings
+        outcome = "survives the delete" if other.get("op") == "del" else "reads combine"
+        assert (outcome in description) != has_siblings
+        assert later != INCREMENT or "n3 incremented the counter as n3:1" in description
 
 
 def test_a_bypass_in_an_old_log_explains_why_a_write_had_not_seen_its_sibling() -> None:
