@@ -11,7 +11,6 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.dry_run import preview_cut
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
 from kvctl.cli.registration import command, prechecks
@@ -72,6 +71,8 @@ def partition(
     links, bridges = partition_links(config.names, sides)
     if dry_run:
         first, *others = map(format_names, sides)
+        from kvctl.cli.dry_run import preview_cut  # noqa: PLC0415 - not in a browser
+
         preview_cut(run, links, f"{first} cut off from {join_with_and(others) or 'the rest'}")
         return
     _inject(run, *_partition_fault(groups), for_, hidden)
@@ -120,6 +121,8 @@ def isolate(
         config = run.engine.config
         state = "isolated" if inward == outward else f"unable to {'receive' if inward else 'send'}"
         links = selector.resolve(config.names, node_groups(config))
+        from kvctl.cli.dry_run import preview_cut  # noqa: PLC0415 - not in a browser
+
         preview_cut(run, links, f"{join_with_and(nodes)} {state}")
         return
     _inject(run, selector, effect, for_, hidden)

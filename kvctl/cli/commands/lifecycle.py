@@ -10,7 +10,6 @@ from typing import Annotated
 
 from kvctl.cli.confirm import can_confirm, confirm, require_name_if_ephemeral
 from kvctl.cli.context import Invocation
-from kvctl.cli.dry_run import preview_outage
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command, validates
@@ -141,6 +140,8 @@ def kill(
     """
     engine = _engine_for_selection(run, nodes)
     if dry_run:
+        from kvctl.cli.dry_run import preview_outage  # noqa: PLC0415 - not in a browser
+
         preview_outage(run, nodes)
     else:
         _show(run, "kill", engine.kill(*nodes, for_s=for_), for_)
@@ -165,6 +166,8 @@ def pause(
     """
     engine = _engine_for_selection(run, nodes)
     if dry_run:
+        from kvctl.cli.dry_run import preview_outage  # noqa: PLC0415 - not in a browser
+
         preview_outage(run, nodes, must_run=True)
     else:
         _show(run, "pause", engine.pause(*nodes, for_s=for_), for_)

@@ -13,7 +13,8 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.commands import faults, lifecycle, node
+from kvctl.cli import dry_run
+from kvctl.cli.commands import node
 from kvctl.client.batch import Batch
 from kvctl.client.client import Client
 from kvctl.cluster.engine import BuiltinEngine
@@ -114,8 +115,8 @@ def record_calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
         lambda _: ChangesDocument(epoch=7, phase=next(phases), blocked_by=()),
     )
     monkeypatch.setattr(node, "WATCH_INTERVAL_S", 0)
-    record("faults", faults, "preview_cut", _returning(None))
-    record("lifecycle", lifecycle, "preview_outage", _returning(None))
+    record("faults", dry_run, "preview_cut", _returning(None))
+    record("lifecycle", dry_run, "preview_outage", _returning(None))
     record("recovery", Recovery, "__init__")
     record("target", client_adapter, "open_target", _returning(MemoryTarget()))
     record("target", MemoryTarget, "create_schema")
