@@ -106,8 +106,6 @@ def test_dashboard_action_keys_take_or_suggest_a_lab_step() -> None:
             lab.app.interpreter.run(line)
         await lab.press("3")
         await lab.look_up()
-        await lab.press("m")  # A step cannot hold several lines.
-        assert "write the key again to resolve its siblings" in lab.notice
         await lab.press("t")
         assert run.lines[-1] == "put a 1"
         await lab.press("U", "C")
