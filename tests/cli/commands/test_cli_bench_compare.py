@@ -94,6 +94,7 @@ def test_the_output_fits_a_screen_and_predicts_older_keys_only_after_a_fault(
     assert kvctl("bench", "--compare").text.splitlines()[0].split("\t") == [
         *("current", "2", "2", "sloppy", "100%", "2.0", "120", "100%", "2.0", "120", "0%", "100%")
     ]
+    assert "\nfast-read\t1\t3\t" in kvctl("bench", "--compare").text
 
     cluster.inject("kill", "n1", "n2")
     outcome = kvctl("bench", "--compare", terminal=True, typed=b"\n")

@@ -2,10 +2,12 @@
 
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.bench.quorum_load import QuorumLoad
 from tests.cli.cli_run import Command
 from tests.support.waiting import DEADLINE_S
 
@@ -70,3 +72,17 @@ def test_strict_shares_match_the_dry_run(
             put = predicted["put"] if w >= r else 1  # With a context, a put does not wait for R.
             assert row["put"]["succeeded"] == pytest.approx(put, abs=0.1)
     assert_no_keys_remain(cluster)
+
+
+@pytest.mark.ci
+def test_the_search_for_unknown_writes_spares_other_keys(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kvctl = Command(monkeypatch)
+    assert kvctl("bench", "--keep", "--keys", "4", "--time", "100ms").code == 0
+    kept = {result.key for result in cluster.client().scan("bench/", r="all")}
+    monkeypatch.setattr(QuorumLoad, "delete_keys", AsyncMock(return_value=False))
+    assert kvctl("bench", "--compare", "--time", "500ms").code == 0
+    cluster.wait("converged", timeout_s=DEADLINE_S)
+    assert len(kept) == 4
+    assert {result.key for result in cluster.client().scan("bench/", r="all")} == kept
