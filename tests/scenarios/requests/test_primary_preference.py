@@ -323,3 +323,18 @@ def test_late_report_does_not_move_other_keys_off_a_node_that_its_peers_reach():
     cluster.timed_put()
     cluster.driver.links.faults.clear()
     assert cluster.client.put(other_key, "v").coordinator == late
+
+
+def test_write_that_is_canceled_during_its_search_does_not_block_its_key():
+    cluster = Cluster()
+    first, second, third = cluster.primaries
+    cluster.split_off(second, cluster.fallbacks[0])
+    cluster.pause(first)
+    cluster.pause(third)
+    with suppress(KeyboardInterrupt), cluster.client.batch() as batch:
+        put = batch.put(cluster.key, "canceled")
+        while not (put.done or len(put.attempts) == 2):
+            batch.wait(0.01)
+        assert put.attempts.unanswered and put.node is None
+        raise KeyboardInterrupt
+    assert cluster.timed_put()[0].coordinator == second
