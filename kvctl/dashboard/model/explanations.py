@@ -64,8 +64,8 @@ def explain_outage(
     if condition in (Condition.UP, Condition.UNKNOWN):
         return None
     sentences = (
-        *_describe_lost_contact(view, name, now_ms),
         *_describe_causes(view, name, can_act, is_selected),
+        *_describe_lost_contact(view, name, now_ms),
         *_describe_detection_speed(view, name, condition),
         _describe_failure_detection(view, name),
         *_describe_hints(view, name),

@@ -58,11 +58,11 @@ def test_outage_explanation_names_observers_time_and_process_status() -> None:
         no_response("n3", NOW_MS),
     )
     explanation = outage_explanation(view, "n3")
-    assert explanation.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
+    assert explanation.startswith("Why is n3 down? The n3 process is dead.")
+    assert "n1,n2,n4,n5 lost contact with n3 at " in explanation
     assert "(30s ago): gone quiet." in explanation
     seen_at = format_local_time(NOW_MS - 31_500)[:8]
     assert f"The last heartbeat from n3 was seen at {seen_at} (31s ago)." in explanation
-    assert "The n3 process is dead." in explanation
     assert explanation.endswith("no heartbeat from it, directly or through gossip.")
 
 
@@ -140,7 +140,7 @@ def test_peers_that_consider_a_node_up_are_not_said_to_have_missed_a_failure() -
     explanation = explain_outage(view, "n2", Condition.CUT, NOW_MS)
     assert explanation is not None
     assert explanation.question == "Why is n2 cut off?"
-    assert explanation.sentences[0] == "n1,n3,n4,n5 consider n2 to be up."
+    assert explanation.sentences[1] == "n1,n3,n4,n5 consider n2 to be up."
     assert "failure" not in " ".join(explanation.sentences)
 
 
