@@ -28,7 +28,7 @@ from kvctl.processes.supervisor import not_running_error
 from kvctl.schemas.faults import ClusterOutlook, QuorumOutlook, StaleCause
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.node_names import format_names, join_with_and
-from kvctl_node.advice import Advice
+from kvctl_node.advice import Advice, Hint
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import Link, LinkFault
 
@@ -82,7 +82,8 @@ def preview_outage(run: Invocation, selectors: Sequence[str], *, must_run: bool 
     names = join_with_and(nodes) if len(nodes) <= _NAMED_MAX else format_names(nodes)
     _show_cost(run, f"Without {names}", status, outlook)
     run.out.result(outlook, _quorum_table(run, outlook), outlook.quorums)
-    _show_caveats(run, outlook, quorum)
+    for note in _notes(run, outlook, quorum):
+        run.out.note(note)
 
 
 def preview_cut(run: Invocation, links: Iterable[Link], description: str) -> None:
@@ -98,7 +99,8 @@ def preview_cut(run: Invocation, links: Iterable[Link], description: str) -> Non
     run.out.result(outlook, Table(("ON EACH SIDE ALONE, AS WITH --via",), rows), outlook.sides)
     run.out.note_if_table("")
     run.out.table(_quorum_table(run, outlook))
-    _show_caveats(run, outlook, quorum)
+    for note in _notes(run, outlook, quorum):
+        run.out.note(note)
 
 
 def _predict(
@@ -158,13 +160,7 @@ def _quorum_table(run: Invocation, outlook: ClusterOutlook) -> Table:
     return Table.from_items(outlook.quorums, labeled)
 
 
-def _show_caveats(run: Invocation, outlook: ClusterOutlook, quorum: QuorumConfig) -> None:
-    for sentence in _caveats(run, outlook, quorum):
-        run.out.note(sentence)
-    run.out.note(Advice("This was a dry run; see {}.", ("help", "cost", "of", "a", "fault")))
-
-
-def _caveats(run: Invocation, outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
+def _notes(run: Invocation, outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[Hint]:
     yield from describe_exclusions(run.engine.config.linearizable, quorum, outlook.caveats)
     nodes = {name for side in outlook.sides for name in side.through}
     if any(len(nodes) - len(side.through) >= REJECTIONS_MAX for side in outlook.sides):
@@ -176,3 +172,4 @@ def _caveats(run: Invocation, outlook: ClusterOutlook, quorum: QuorumConfig) -> 
         yield "The reads that need allow_stale fail with --via."
     if outlook.quorums[0].level != "quorum":
         yield "The other settings count replicas in any data center, as `--level quorum` does."
+    yield Advice("This was a dry run; see {}.", ("help", "cost", "of", "a", "fault"))

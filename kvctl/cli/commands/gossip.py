@@ -1,6 +1,6 @@
 """`kvctl gossip`: show each node's liveness view."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from itertools import chain
 from typing import Annotated
 
@@ -25,6 +25,7 @@ from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
 from kvctl_node.advice import Advice
+from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.protocol.status import MemberBelief
 
@@ -83,15 +84,13 @@ def gossip(
         for member, liveness in row.items()
     ]
     document = GossipDocument(views=views)
-
-    def show() -> None:
-        run.out.result(document, table, items)
-        _note_lateness(run, document)
-
     if explain:
-        _show_explained(run, document, silent, show)
+        _show_causes(run, document, silent)
+    run.out.result(document, table, items)
+    _note_lateness(run, document)
+    if explain:
+        _show_evidence(run, document)
         return
-    show()
     if silent:
         run.out.note(f"no response from {summarize_list(silent)}")
     if Capability.EXPLAIN in run.engine.capabilities and group_suspicions(document):
@@ -136,22 +135,24 @@ def _format_counter(liveness: MemberBelief | BeliefDocument | None) -> str:
     return f"{liveness.heartbeat}{relay}" + (f" ({state})" if state else "")
 
 
-def _show_explained(
-    run: Invocation, document: GossipDocument, silent: Sequence[str], show: Callable[[], None]
-) -> None:
-    """Print the suspicions and their causes, then `show` the table, and then the evidence."""
-    config, status = run.engine.config, run.engine.status(timeout_s=1.0)
-    window = format_duration(window_ms(config.timing.suspect_after_ms, len(config.nodes)) / 1000)
-    suspicions = group_suspicions(document)
-    run.out.explain(summarize_suspicions(suspicions, silent, window))
+def _format_window(config: ClusterConfig) -> str:
+    return format_duration(window_ms(config.timing.suspect_after_ms, len(config.nodes)) / 1000)
+
+
+def _show_causes(run: Invocation, document: GossipDocument, silent: Sequence[str]) -> None:
+    status, suspicions = run.engine.status(timeout_s=1.0), group_suspicions(document)
+    run.out.explain(summarize_suspicions(suspicions, silent, _format_window(run.engine.config)))
     causes = (
         explain_suspicion_causes(members, viewers, status, status.in_force)
         for viewers, _, members in suspicions
     )
     run.out.explain(dict.fromkeys(chain.from_iterable(causes)))
-    show()
+
+
+def _show_evidence(run: Invocation, document: GossipDocument) -> None:
     history = read_suspicion_events(run.builtin().directory, document.views)
-    for suspicion in suspicions:
+    for suspicion in group_suspicions(document):
         run.out.explain(describe_evidence(suspicion, document, history))
+    window = _format_window(run.engine.config)
     rule = f"A peer is down once two nodes have had no heartbeat from it for {window}."
     run.out.explain([rule, "See `kvctl help failure detection`."])

@@ -171,25 +171,9 @@ def explain(
             _disk_loss(quorum),
             _power_loss(durability),
             _monotonic_reads(quorum),
-            Guarantee(
-                "no_silent_choice",
-                True,
-                "Concurrent writes to a key are all kept as siblings until a client resolves "
-                "them; there is no last-write-wins.",
-            ),
-            Guarantee(
-                "transactions",
-                False,
-                "There are no multi-key transactions, and no choice of R and W makes a key "
-                "linearizable: a write with an unknown outcome can take effect later, and some "
-                "reads may see it before others do.",
-            ),
-            Guarantee(
-                "convergent_types",
-                True,
-                "Counters and sets use the same quorums, but concurrent updates merge instead of "
-                "becoming siblings. An update needs at least one primary replica.",
-            ),
+            Guarantee("no_silent_choice", True, "Concurrent writes are all kept as siblings."),
+            Guarantee("transactions", False, "No operation is atomic across keys."),
+            Guarantee("convergent_types", True, "Concurrent updates of a counter or a set merge."),
             _linearizable_keys(quorum, linearizable),
         ],
     )
@@ -212,10 +196,7 @@ def _has_fallbacks(quorum: QuorumConfig, nodes: int | None) -> bool:
 
 def _linearizable_keys(quorum: QuorumConfig, prefixes: Sequence[str]) -> Guarantee:
     if not prefixes:
-        text = (
-            "No key is linearizable, so conditional writes are not available. Create a cluster "
-            "with `kvctl up --linearizable PREFIX` to use them."
-        )
+        text = "No key is linearizable, so conditional writes are not available."
         return Guarantee("linearizable_keys", False, text)
     listed = " or ".join(map(repr, prefixes))
     subject = "All keys" if "" in prefixes else f"Keys that start with {listed}"

@@ -247,6 +247,7 @@ def test_show_begins_with_the_quorum_and_the_customized_settings(kvctl: Command)
     directory.save(config)
     first, _, heading, *nodes = kvctl("config", "show", "-o", "table").text.splitlines()
     assert first == "The quorum is N=3 R=1 W=3 strict, and all other settings have their defaults."
+    assert "`kvctl config show -o plain`" in kvctl("config", "show", "-o", "table").stderr
     assert heading.split()[:3] == ["NODE", "CAPACITY", "HOST"]
     assert nodes[0].split()[:4] == ["n1", "1", "127.0.0.1", "7001"]
     directory.save(with_setting(config, "timing.gossip_fanout", 3))
