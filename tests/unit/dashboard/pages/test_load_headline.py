@@ -286,3 +286,11 @@ def test_failures_that_no_event_reports_are_not_denied() -> None:
     assert headlines(estimated("ok", "unavailable")) == [
         "~1 attempt got an error since TIME; clients can retry"
     ]
+
+
+def test_only_the_foremost_incident_gets_a_line_for_its_attempts() -> None:
+    load = benchmarked()
+    for seconds in (1, 2):
+        load.clients(a={"ok": 9, "rejected": 50}).run(seconds, n1=REJECTING)
+        load.clients(a=HEALTHY).run(12, n1=SERVING)
+    assert headlines(load)[2:] == [errors("600", "n1")]
