@@ -26,6 +26,7 @@ from kvctl.extensions.lab.puzzles.puzzle import all_puzzles
 from kvctl.manual.catalog import FIRST_GROUP, GUIDE_GROUPS, page_groups
 
 ROOT = Path(__file__).resolve().parents[1]
+THEME = ROOT / ".ci/site_theme"
 CONFIG = """\
 site_name: kvctl
 site_description: A local Dynamo-style key-value cluster for learning and fault injection testing
@@ -34,10 +35,12 @@ site_dir: {site}
 use_directory_urls: false
 theme:
   name: readthedocs
+  custom_dir: {theme}
+  static_templates: [404.html, search.html]
   highlightjs: false
   navigation_depth: 3
   sticky_navigation: false
-plugins: [search]
+plugins: []
 extra_css: [style.css]
 markdown_extensions: [tables, fenced_code]
 validation:
@@ -84,15 +87,14 @@ def run_kvctl(*words: str) -> str:
     return done.stdout
 
 
-def command_pages(docs: Path) -> Iterator[str]:
-    """Write one page per command group, and yield its path."""
+def command_pages(docs: Path) -> Iterator[dict[str, list[str]]]:
+    """Write one page per command, so that a search finds it by its title. Yield each group."""
+    (docs / "commands").mkdir()
     for title, section in SECTIONS.items():
-        parts = [f"# {title}"]
         for name, entry in section.items():
-            parts += [f"## kvctl {name}", entry.summary, f"```\n{run_kvctl(name, '--help')}```"]
-        page = f"commands-{title.lower()}.md"
-        (docs / page).write_text("\n\n".join(parts) + "\n", encoding="utf-8")
-        yield page
+            text = f"# kvctl {name}\n\n{entry.summary}\n\n```\n{run_kvctl(name, '--help')}```\n"
+            (docs / f"commands/{name}.md").write_text(text, encoding="utf-8")
+        yield {title: [f"commands/{name}.md" for name in section]}
 
 
 def with_site_links(page: str, docs: Path) -> str:
@@ -142,7 +144,7 @@ def write_docs(docs: Path) -> str:
         if page == "manual/learn.md":
             text = with_puzzle_links(text)
         (docs / page).write_text(text, encoding="utf-8")
-    groups: dict[str, list[str | dict[str, str]]] = {}
+    groups: dict[str, list[object]] = {}
     for title, names in page_groups().items():
         kind = "Guides" if title in GUIDE_GROUPS else "Reference"
         groups[f"{kind}: {title}"] = [f"manual/{name}.md" for name in names]
@@ -173,15 +175,19 @@ def main() -> int:
         parser.error(f"{site} is neither empty nor an earlier build")
     if not shutil.which("npm"):
         parser.error("npm was not found; install Node.js 26 or later")
-    if not find_spec("mkdocs"):
-        parser.error("mkdocs was not found; run `pip install -c requirements.lock '.[site]'`")
+    for tool in ("mkdocs", "pagefind"):
+        if not find_spec(tool):
+            parser.error(f"{tool} was not found; run `pip install -c requirements.lock '.[site]'`")
     with tempfile.TemporaryDirectory() as scratch:
         docs = Path(scratch, "docs")
         build_lab(docs / "lab", Path(scratch, "lab"))
         config = Path(scratch, "mkdocs.yml")
-        config.write_text(CONFIG.format(docs=docs, site=site, nav=write_docs(docs)))
+        config.write_text(CONFIG.format(docs=docs, site=site, theme=THEME, nav=write_docs(docs)))
         build = [sys.executable, "-m", "mkdocs", "build", "--strict", "-f", str(config)]
-        return subprocess.run(build, check=False).returncode
+        if status := subprocess.run(build, check=False).returncode:
+            return status
+    index = [sys.executable, "-m", "pagefind", "--site", str(site), "--quiet", "--keep-index-url"]
+    return subprocess.run(index, check=False).returncode
 
 
 if __name__ == "__main__":

@@ -48,6 +48,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if existing := os.environ.get("KVCTL_TEST_SITE"):
         return Path(existing).absolute()
     pytest.importorskip("mkdocs")
+    pytest.importorskip("pagefind")
     directory = tmp_path_factory.mktemp("www") / "kvctl"
     subprocess.run([sys.executable, ROOT / ".ci/site.py", directory], check=True)
     return directory
@@ -361,3 +362,43 @@ def test_the_next_puzzle_opens_at_once_because_the_steps_are_kept(browse: Browse
         await tab.shows("> put cart apples")
 
     browse(scenario)
+
+
+FIRST_RESULTS = {
+    **{name: f"kvctl {name}" for name in ("up", "get", "put", "down", "status")},
+    "kvctl get": "kvctl get",
+    "kvctl up": "kvctl up",
+    "--via": "",
+    "error: unknown": "",
+    "n1>n3 (hint*": "",
+}
+"""Queries, and the title of the page that must come first, if any."""
+
+
+def test_the_search_takes_any_text_and_lists_a_command_first(browse: Browse, url: str) -> None:
+    first = "document.querySelector('.pagefind-ui__result-link')"
+
+    async def scenario(browser: Browser) -> None:
+        for query, title in FIRST_RESULTS.items():
+            await browser.leave()
+            await browser.open(f"{url}/manual/lab.html")
+            await browser.until_true("!!document.querySelector('[name=q]')")
+            browser.requested.clear()
+            await browser.evaluate(
+                f"{{const field = document.querySelector('[name=q]');"
+                f"field.value = {json.dumps(query)}; field.form.submit()}}"
+            )
+            # An expression would fail during the navigation.
+            await browser.until(lambda _: any("pagefind" in other for other in browser.requested))
+            await browser.until_true(f"!!{first}")
+            assert title in ("", await browser.evaluate(f"{first}.textContent")), query
+            assert (await browser.evaluate(f"{first}.href")).startswith(f"{url}/")
+
+    browse(scenario)
+
+
+def test_no_page_shows_a_code_fence(site: Path) -> None:
+    pages = site.glob("**/*.html")
+    assert not [page.name for page in pages if "```" in page.read_text(encoding="utf-8")]
+    recipes = (site / "recipes.html").read_text(encoding="utf-8")
+    assert re.search(r"<pre><code>HINT_BACKLOG[^<]*</code></pre>\s*</li>\s*<li>", recipes)
