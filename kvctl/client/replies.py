@@ -261,10 +261,14 @@ class ReplyHandler(Dispatcher):
         # The rejection may have been delayed too, so it can only show that the clock is behind.
         if failed.wall_ms > self.clock.wall_s() * 1000 and self.clock.synchronize(failed.wall_ms):
             self._update_queued_timestamps()
-        if pending.confirm_ttl(failed.wall_ms, now, skew_ms=int(self._skew_s * 1000)):
-            self._assign(pending, now, self.router.current_connection(pending))
-        else:
+        if not pending.confirm_ttl(failed.wall_ms, now, skew_ms=int(self._skew_s * 1000)):
             self._give_up(pending, failed, now)
+            return
+        round_trip_s = now - (pending.attempt_began or pending.started_at)
+        self._assign(pending, now, self.router.current_connection(pending))
+        is_short = pending.attempt_ends - now < round_trip_s + self._skew_s
+        if is_short and not (pending.done or pending.is_finishing):
+            pending.begin_last_attempt(now, self.clock)  # A slow link leaves no time for a retry.
 
     def _correct_clock_skew(self, pending: Pending, wall_ms: int) -> bool:
         """Synchronize the clock with a node, and return whether the request can be retried.

@@ -349,7 +349,9 @@ class Pending(msgspec.Struct, eq=False):
         The start time of a put that may have been applied never moves forward, because nodes use it
         to tell whether they have forgotten an earlier attempt. The expiry time of such a put is
         frozen too. If the clock moves forward, its age is therefore limited to its TTL: a later
-        retry would be acknowledged, but would store a value that has already expired.
+        retry would be acknowledged, but would store a value that has already expired. If the clock
+        moves back, a put with a TTL keeps its start time, so that nodes reject a retry whose value
+        would expire too late.
         """
         if self.clock_ahead_s is None or self.clock_ahead_s == clock.ahead_s:
             return
@@ -360,9 +362,10 @@ class Pending(msgspec.Struct, eq=False):
             self._shift_timestamps(by_ms)
             self.update_expiry()
             return
-        started_ms = min(request.started_ms, int((self.started_at + clock.ahead_s) * 1000))
-        self.request = msgspec.structs.replace(request, started_ms=started_ms)
-        if self.ttl_ms is not None and by_ms > 0:
+        if self.ttl_ms is None:
+            started_ms = min(request.started_ms, int((self.started_at + clock.ahead_s) * 1000))
+            self.request = msgspec.structs.replace(request, started_ms=started_ms)
+        elif by_ms > 0:
             self.age_max_ms = min(self.ttl_ms, self.age_max_ms or self.ttl_ms)
         self._set_node_deadline(request.deadline_ms + by_ms)
 

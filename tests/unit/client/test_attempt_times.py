@@ -108,7 +108,7 @@ def test_a_deadline_is_extended_once_and_never_past_the_maximum_age_of_a_write()
         (False, 5, (5000, 5000, 5000)),
         (False, -5, (-5000, -5000, -5000)),
         (True, 5, (0, 5000, 0)),
-        (True, -5, (-5000, -5000, 0)),
+        (True, -5, (0, -5000, 0)),
         (True, 100, (0, TTL_MS - 8000, 0)),
     ],
 )
@@ -122,6 +122,14 @@ def test_a_retry_keeps_its_age_and_expiry_when_the_clock_steps(
     for _ in range(2):
         pending.follow_clock(clock(step_s))
         assert shifts_ms(pending) == shifts
+
+
+def test_a_retry_without_a_ttl_starts_earlier_when_the_clock_steps_back() -> None:
+    pending = put()
+    pending.node, pending.ttl_ms = "n1", None
+    pending.abandon_attempt(AttemptOutcome.TIMED_OUT)
+    pending.follow_clock(clock(-5))
+    assert shifts_ms(pending) == (-5000, -5000, 0)
 
 
 def test_a_request_is_valid_from_its_start_minus_the_skew_until_its_deadline() -> None:

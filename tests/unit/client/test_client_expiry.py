@@ -114,8 +114,10 @@ def test_a_put_that_is_merely_slow_is_stored_and_counts_as_no_failure(store) -> 
     assert store.nodes.node("n1").snapshot(store.nodes.now).requests["put"].rejected == 0
 
 
-@pytest.mark.parametrize(("behind_s", "is_stored"), [(0, True), (0.4, True), (0.6, False)])
-def test_a_retry_keeps_its_expiry_unless_that_is_too_early(store, behind_s, is_stored) -> None:
+@pytest.mark.parametrize(
+    ("behind_s", "is_stored"), [(0, True), (0.4, True), (0.6, False), (-3600, False)]
+)
+def test_a_retry_keeps_its_expiry_unless_the_clock_was_wrong(store, behind_s, is_stored) -> None:
     client, began_ms = store.connect(wall_ahead_s=-behind_s), store.nodes.wall_ms
 
     def pause_first_node(_: str, node: str, request: ClientRequest) -> None:
@@ -123,10 +125,38 @@ def test_a_retry_keeps_its_expiry_unless_that_is_too_early(store, behind_s, is_s
             store.nodes.pause(node)
 
     store.driver.links.on_request = pause_first_node
-    with nullcontext() if is_stored else pytest.raises(IndeterminateError, match="TTL began"):
+    with nullcontext() if is_stored else pytest.raises(IndeterminateError, match=r"began|ahead"):
         client.put("k", "v", ttl_s=60)
     expected = pytest.approx(began_ms + 60_000 - behind_s * 1000, abs=5) if is_stored else None
     assert client.get("k").expires_ms == expected
+
+
+def test_a_retry_does_not_outlast_its_ttl_after_another_put_has_corrected_the_clock(store) -> None:
+    client = store.connect(wall_ahead_s=3600)
+
+    def pause_first_node(_: str, node: str, request: ClientRequest) -> None:
+        if isinstance(request, ClientPut) and request.key == b"k" and not request.attempt:
+            store.nodes.pause(node)
+
+    store.driver.links.on_request = pause_first_node
+    with client.batch(raise_errors=False) as batch:
+        put = batch.put("k", "v", ttl_s=60, blind=True)
+        for number in range(10):
+            batch.put(f"other{number}", "v", blind=True)
+    assert isinstance(put.error, IndeterminateError)
+    assert not client.get("k").found
+
+
+@pytest.mark.parametrize("key", ["k", "lock"])
+@pytest.mark.parametrize("delay_s", [0.9, 1.1])
+def test_a_ttl_is_stored_over_a_slow_link(store, key, delay_s) -> None:
+    store.client.describe()
+    for node in store.nodes.running():
+        for link in (("user", node), (node, "user")):
+            store.driver.links.faults[link] = StreamFault(delay_s=delay_s)
+    store.client.put(key, "v", ttl_s=60)
+    store.driver.links.faults.clear()
+    assert store.values(key) == [b"v"]
 
 
 @pytest.mark.parametrize("expires_ms", [None, 1234])
