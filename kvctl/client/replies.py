@@ -106,6 +106,8 @@ class ReplyHandler(Dispatcher):
                 self._finish(pending, now)
         elif type(reply) is not Failed:
             self._on_connection_lost(connection, "sent a response of the wrong type", now)
+        elif reply.wall_ms and isinstance(pending, PendingTime):
+            self._on_success(connection, pending, reply, now)
         elif connection.name == pending.node and pending.reply is None:
             # A rejection of an abandoned attempt is ignored: it says nothing about the current one.
             self._on_failed(connection, pending, reply, now)
@@ -248,10 +250,7 @@ class ReplyHandler(Dispatcher):
             self._give_up(pending, failed, now)
 
     def _on_wrong_time(self, pending: Pending, failed: Failed, now: float) -> None:
-        if isinstance(pending, PendingTime):
-            pending.reply = failed
-            self._finish(pending, now)
-        elif self._correct_clock_skew(pending, failed.wall_ms):
+        if self._correct_clock_skew(pending, failed.wall_ms):
             self._assign(pending, now)
         else:
             self._on_rejected(pending, failed, now)

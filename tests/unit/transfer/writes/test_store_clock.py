@@ -3,6 +3,7 @@
 import pytest
 
 from kvctl.errors import ClusterUnreachableError
+from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.transfer.writes.store_clock import REFRESH_S, StoreClock
 from tests.support.simulated_store import SimulatedStore
 
@@ -32,3 +33,11 @@ def test_one_node_is_enough_and_a_known_time_outlasts_an_outage(store):
     assert clock.now_ms() == pytest.approx(store.nodes.wall_ms, abs=5)
     with pytest.raises(ClusterUnreachableError):
         StoreClock(store.connect()).now_ms()
+
+
+def test_a_late_response_reports_the_time(store):
+    store.client.describe()
+    for node in store.nodes.running():
+        for link in (("user", node), (node, "user")):
+            store.driver.links.faults[link] = StreamFault(delay_s=1.5)
+    assert StoreClock(store.client).now_ms() == pytest.approx(store.nodes.wall_ms - 1500, abs=100)
