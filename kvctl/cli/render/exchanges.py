@@ -44,9 +44,13 @@ def warn_if_interrupted(run: Invocation, rows: Iterable[ComparisonRow]) -> ExitC
 
 
 def summarize_exchanges(rows: Sequence[ComparisonRow]) -> Iterator[str]:
-    """Say what the finished exchanges found, and the traffic that they saved over a full copy."""
-    if finished := [row for row in rows if row.state != "interrupted"]:
-        yield _describe_differences(finished)
+    """Say which exchanges failed, what the others found, and the traffic that they saved."""
+    finished = [row for row in rows if row.state != "interrupted"]
+    if interrupted := len(rows) - len(finished):
+        pairs = f"{interrupted} of {len(rows)} pairs of nodes" if len(rows) > 1 else "The nodes"
+        yield f"{pairs} could not be compared."
+    if finished:
+        yield _describe_differences(finished, is_complete=not interrupted)
         yield _describe_traffic(finished)
 
 
@@ -68,13 +72,14 @@ def _is_mostly_hashes(row: ComparisonRow) -> bool:
     return few and small and row.bytes > row.full_copy_bytes / 10
 
 
-def _describe_differences(rows: Sequence[ComparisonRow]) -> str:
+def _describe_differences(rows: Sequence[ComparisonRow], *, is_complete: bool) -> str:
     """Describe the differences. Pairs are repaired concurrently, so one may fix another's keys."""
     differing = [row for row in rows if row.keys_differing]
     if len(rows) == 1:
         subject = f"{rows[0].a} and {rows[0].b}"
     else:
-        subject = f"{len(differing) or 'All'} of the {len(rows)} pairs of nodes"
+        pairs = f"{len(rows)} pairs of nodes" if is_complete else f"other {len(rows)} pairs"
+        subject = f"{len(differing) or 'All'} of the {pairs}"
     if not differing:
         return f"{subject} are in sync."
     found = sum(row.keys_differing for row in differing)

@@ -14,7 +14,8 @@ from kvctl.text.node_names import format_names, join_with_and, sort_names
 from kvctl_node.protocol.events import MemberAlive, MemberDown, MemberSuspected, NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 
-_SUMMARIZED_MAX = 2
+_SUMMARIZED_MAX = 3
+"""Enough clauses for the two sides of a partition and the nodes that are dead."""
 _PROCESS_MESSAGES = {
     DEAD: "{0} is dead ({1}); run `kvctl start {0}` to restart it.",
     STOPPED: "{0} is stopped; run `kvctl start {0}` to start it.",

@@ -86,8 +86,14 @@ def test_a_suspicion_is_explained_by_the_evidence_that_it_lacks() -> None:
     cluster.isolate(["n1"])
     cluster.isolate(["n2"])
     text = explain_simulated_gossip(cluster)
-    assert text.startswith("Some nodes consider n1,n2,n3 suspect or down.")
+    assert text.startswith("n2,n3 consider n1 suspect, and n1,n3 consider n2 suspect, and n1,n2")
     assert "n1,n2 cannot mark n3 down, because no second node confirms it." in text
+
+
+def test_many_different_suspicions_are_left_to_the_table() -> None:
+    suspicions = [Suspicion(("n5",), "suspect", (f"n{number}",)) for number in range(1, 5)]
+    [line] = summarize_suspicions(suspicions, (), "4s")
+    assert line == "Some nodes consider n1,n2,n3,n4 suspect or down."
 
 
 def test_one_node_is_not_said_to_be_alone_in_a_suspicion_that_others_share() -> None:
@@ -241,10 +247,19 @@ def test_exchange_explanation_distinguishes_own_and_concurrent_repairs(
 
 def test_the_pairs_of_a_repair_are_summarized_together() -> None:
     fixed = replace(PAIR, keys_differing=2, keys_repaired=2)
-    assert list(summarize_exchanges([PAIR, fixed, fixed, replace(fixed, state="interrupted")])) == [
+    assert list(summarize_exchanges([PAIR, fixed, fixed])) == [
         "2 of the 3 pairs of nodes differed on 4 keys in all, and repaired 4.",
         "That took 270 bytes, 99.1% less than a full copy.",
     ]
+
+
+def test_an_incomplete_repair_says_so_before_it_calls_any_pair_in_sync() -> None:
+    interrupted = replace(PAIR, state="interrupted")
+    assert list(summarize_exchanges([PAIR, interrupted, PAIR]))[:2] == [
+        "1 of 3 pairs of nodes could not be compared.",
+        "All of the other 2 pairs are in sync.",
+    ]
+    assert list(summarize_exchanges([interrupted])) == ["The nodes could not be compared."]
 
 
 @pytest.mark.parametrize(
