@@ -1,6 +1,7 @@
 """The output of `kvctl bench --compare`: the finding, the table and its legend."""
 
 from collections.abc import Iterator, Sequence
+from operator import itemgetter
 
 from kvctl.health.availability import format_share
 from kvctl.health.quorum_costs import QUORUM_LABELS
@@ -64,12 +65,12 @@ def _contrasts(rows: Sequence[ComparedQuorum]) -> Iterator[str]:
         return
     puts = [(row.put.p50_ms, row) for row in rows if row.put.p50_ms is not None]
     if puts:
-        best_ms = min(p50_ms for p50_ms, _ in puts)
-        worst_ms, slowest = max(puts, key=lambda item: item[0])
+        best_ms, fastest = min(puts, key=itemgetter(0))
+        worst_ms, slowest = max(puts, key=itemgetter(0))
         if worst_ms >= max(_SLOWER_FACTOR * best_ms, best_ms + _SLOWER_MS):
             yield (
-                f"{_name(slowest)} slowed the median put from {_format_ms(best_ms)} to "
-                f"{_format_ms(worst_ms)} ms"
+                f"the median put took from {_format_ms(best_ms)} ms ({_name(fastest)}) to "
+                f"{_format_ms(worst_ms)} ms ({_name(slowest)})"
             )
 
 

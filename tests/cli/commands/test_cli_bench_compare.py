@@ -58,8 +58,8 @@ def measure_as(monkeypatch: pytest.MonkeyPatch, row: ComparedQuorum = ROW, **end
         ),
         (
             [ROW, STALE, replace(ALL, put=replace(FINE, p50_ms=104))],
-            f"{SERVED}, while R=1 W=1 strict had 40% stale reads and R=1 W=3 strict slowed the "
-            "median put from 2.0 to 104 ms.",
+            f"{SERVED}, while R=1 W=1 strict had 40% stale reads and the median put took from "
+            "2.0 ms (R=2 W=2 sloppy) to 104 ms (R=1 W=3 strict).",
         ),
         (
             [
