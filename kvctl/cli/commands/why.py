@@ -35,7 +35,7 @@ from kvctl.client.results import GetResult, stored_object
 from kvctl.client.stale_reads import describe_staleness, is_last_resort
 from kvctl.cluster.config.quorum_overlap import reads_fall_back
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.key_copies import KeyCopies, display_dot
+from kvctl.engine.key_copies import KeyCopies, display_dot, stored_versions
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.roles import Copies
 from kvctl.errors import ClusterUnreachableError, ExitCode
@@ -200,6 +200,8 @@ def _describe_state(
         yield from draw_legend([state.conflict], sys.stdout)
     elif result.found and result.type != "value":
         yield from explain_parts(result.siblings[0])
+    if result.found:
+        yield from _describe_expired(copies)
     yield from _describe_renumbering(copies, history)
     nodes = copies.document.nodes.values()
     if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
@@ -228,6 +230,13 @@ def _describe_merged(run: Invocation, state: _State, cause: str) -> str:
     nodes = copies.document.nodes.values()
     checked = sort_names(copy.node for copy in nodes if copy.result == "no copy")
     return f"was not found on {join_with_and(checked)}" if checked else "could not be read"
+
+
+def _describe_expired(copies: KeyCopies) -> Iterator[str]:
+    """Name the plain versions that no write has replaced, but that reads no longer return."""
+    stored = stored_versions(copies.merged, copies.merged.context, copies.now_ms)
+    if dots := [version.dot for version in stored if version.expired and version.type == "value"]:
+        yield f"{format_dots(dots)} {'has' if len(dots) == 1 else 'have'} expired."
 
 
 def _describe_lagging_copies(copies: KeyCopies) -> Iterator[str]:

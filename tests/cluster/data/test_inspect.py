@@ -228,6 +228,16 @@ def test_a_wiped_node_and_its_renumbered_write_are_explained(
     assert "2 siblings" in run("why", "wiped").text
 
 
+def test_why_says_that_a_sibling_has_expired(run: Command) -> None:
+    assert run("put", "brief", "a", "--blind", "--via", "n1").code == 0
+    assert run("put", "brief", "b", "--blind", "--via", "n2", "--ttl", "1s").code == 0
+    wait_until(lambda: "one version" in run("why", "brief").text)
+    assert run("why", "brief").text.splitlines()[:2] == [
+        "Key 'brief' has one version, n1:1 = a.",
+        "n2:1 has expired.",
+    ]
+
+
 def test_each_sibling_is_shown_with_its_own_clock(run: Command) -> None:
     run("put", "textbook", "D1", "--via", "n1", "-w", "all")
     written = run("put", "textbook", "D2", "--via", "n1", "-w", "all", "-o", "json").document
