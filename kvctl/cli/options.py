@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 from msgspec import Struct
 
 from kvctl.cli.parameters import Between, Completer, HelpSection, Seconds, Ttl
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.paths import choose_cluster, cluster_directory, cluster_names
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.advice import Hint
@@ -127,12 +127,12 @@ InitialTtl = Annotated[
 ExplainWrite = Annotated[
     bool,
     "Explain on stderr what each replica did with the write, and whether it counted.",
-    Capability.TRACING,
+    BuiltinOnly("request traces"),
 ]
 Trace = Annotated[
     Path | None,
     "File to append a trace of the request to, in OTLP JSON format.",
-    Capability.TRACING,
+    BuiltinOnly("request traces"),
 ]
 Target = Annotated[
     str, "URL", "External store to use, such as redis://HOST:PORT or cassandra://HOST."
@@ -157,7 +157,9 @@ Keyspace = Annotated[
     Capability.KEYSPACES,
     CASSANDRA_OPTIONS,
 ]
-Explain = Annotated[bool, "Print an explanation of the output to stderr.", Capability.EXPLAIN]
+Explain = Annotated[
+    bool, "Print an explanation of the output to stderr.", BuiltinOnly("explanations and dry runs")
+]
 
 
 class DcOptions(Struct, frozen=True):

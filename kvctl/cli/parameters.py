@@ -48,7 +48,7 @@ from types import NoneType
 from typing import Any, Literal, NamedTuple, NewType, cast, get_args, get_origin
 
 from kvctl.engine.base import Need
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.text.durations import (
     parse_duration,
     parse_milliseconds,
@@ -178,7 +178,7 @@ class Parameter:
         self.metavar = (
             "".join(metavar) or self.metavar or _DEFAULT_METAVARS.get(self.kind, name.upper())
         )
-        needs = [item for item in metadata if isinstance(item, Capability | ABCMeta)]
+        needs = [item for item in metadata if isinstance(item, Capability | BuiltinOnly | ABCMeta)]
         self.needs = cast(Need, needs[0]) if needs else None
         """The role or capability that the engine must have if this parameter is given."""
         functions = (item for item in metadata if callable(item) and item not in needs)

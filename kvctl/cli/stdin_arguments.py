@@ -19,7 +19,7 @@ def read_value(run: Invocation, terminal_hint: Hint) -> bytes:
     limit = run.engine.config.limits.value_bytes_max
     value = stream.read(limit + 1)
     if len(value) > limit:
-        can_move = Capability.BACKUP in run.engine.capabilities
+        can_move = Capability.BUILTIN in run.engine.capabilities
         raise TooLargeError(
             f"value is too large: the limit is {limit} bytes",
             hint=VALUE_SIZE_HINT if can_move else "use a smaller value",

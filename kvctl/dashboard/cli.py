@@ -31,7 +31,7 @@ from kvctl.dashboard.node_queries import Lookups
 from kvctl.dashboard.web.launch import DEFAULT_PORT, dashboard_command, serve
 from kvctl.engine.base import STATUS_TIMEOUT_S, EngineOptions
 from kvctl.engine.caller import Caller
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.engine.registry import open_engine
 from kvctl.engine.roles import Events
 from kvctl.errors import ExitCode
@@ -61,7 +61,7 @@ class DashboardOptions(Struct, frozen=True):
     slow_motion: Annotated[
         bool,
         "Start in slow motion, in which a recovery takes up to 15 seconds. Z turns it on and off.",
-        Capability.SLOW_MOTION,
+        BuiltinOnly("slow motion"),
     ] = False
     record: Annotated[
         Path | None,

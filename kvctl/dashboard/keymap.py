@@ -12,7 +12,7 @@ from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key, to_bindings
 from kvctl.engine.base import Need
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.engine.roles import Logs, NetworkFaults
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ _NEEDS: dict[str, Need] = {
     "partition": NetworkFaults,
     "link": Capability.LINK_DELAY,
     "create_conflict": Capability.SIBLINGS,
-    "slow_motion": Capability.SLOW_MOTION,
+    "slow_motion": BuiltinOnly("slow motion"),
 }
 """The capability behind each key's action that some engine may lack."""
 _NEEDS_ENGINE = ("browse", "link", "traffic", "slow_motion", "add_samples")

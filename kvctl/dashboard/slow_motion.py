@@ -9,7 +9,7 @@ from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.model.repairs import recovery_duration_ms
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.text.slow_motion import SLOW_MOTION_NOTE
 from kvctl_node.errors import StoreError
 
@@ -68,7 +68,7 @@ class SlowMotionControl:
             self._status.show("slow motion needs a real cluster; the lab moves step by step", DIM)
             return
         try:
-            self._engine.require(Capability.SLOW_MOTION)
+            self._engine.require(BuiltinOnly("slow motion"))
             async with self._toggle_lock:
                 await self._switch_lease(self._engine, may_end=may_end)
         except StoreError as error:

@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, ClassVar, NamedTuple, Self
 
 from kvctl.engine.caller import Caller
-from kvctl.engine.capabilities import Capability, UnsupportedError, describe_usage
+from kvctl.engine.capabilities import BuiltinOnly, Capability, UnsupportedError, describe_usage
 from kvctl_node.advice import Words
 
 if TYPE_CHECKING:
@@ -69,6 +69,8 @@ class Engine(ABC):
 
     def supports(self, need: Need) -> bool:
         """Return True if the engine has a role or a capability."""
+        if isinstance(need, BuiltinOnly):
+            need = Capability.BUILTIN
         return need in self.capabilities if isinstance(need, Capability) else isinstance(self, need)
 
     def require(self, need: Need, usage: str | Words = "") -> None:
@@ -202,5 +204,5 @@ class Engine(ABC):
         return {}
 
 
-Need = type[Engine] | Capability
+Need = type[Engine] | Capability | BuiltinOnly
 """What a command or option requires: a role, a capability, or just `Engine`."""

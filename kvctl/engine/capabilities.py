@@ -1,6 +1,7 @@
 """The features that an engine can support, and the error for a missing one."""
 
 from enum import Enum
+from typing import NamedTuple
 
 from kvctl_node.advice import Words, command_line
 from kvctl_node.errors import InvalidRequestError
@@ -42,14 +43,11 @@ class Capability(Enum):
     MESSAGE_FAULTS = "faults on individual messages"
     HOST_FAULTS = "clock and disk faults"
 
-    # These use kvctl's own node protocol and files, through `BuiltinEngine` and `Client`.
-    EXPLAIN = "explanations and dry runs"
-    TRACING = "request traces"
-    KEY_HISTORY = "key histories"
-    QUORUM_SETTINGS = "changing the default quorums"
-    SALVAGE = "salvaging corrupt SSTables"
-    METRICS = "metrics"
-    BACKUP = "backups"
-    GATEWAY = "gateways"
-    AUTOSCALE = "autoscaling"
-    SLOW_MOTION = "slow motion"
+    BUILTIN = "the features of the built-in engine"
+    """kvctl's own node protocol and files, through `BuiltinEngine` and `Client`."""
+
+
+class BuiltinOnly(NamedTuple):
+    """A need for `Capability.BUILTIN`, with the name of the feature for the error message."""
+
+    feature: str

@@ -11,7 +11,7 @@ from kvctl.cli.registration import command, prechecks
 from kvctl.cluster.config.value_check import check_values
 from kvctl.cluster.lifecycle.sidecars import autoscale_document
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.engine.roles import Settings
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
@@ -28,7 +28,7 @@ Scaling is blocked while the host's CPU usage is at least `autoscale.host_cpu_ma
 Run `kvctl demo autoscale` to watch a node join and leave."""
 
 
-@command("on", needs=Capability.AUTOSCALE)
+@command("on", needs=BuiltinOnly("autoscaling"))
 def on(
     run: Invocation,
     *,
@@ -68,7 +68,7 @@ def _precheck(min: int | None, max: int | None, high: int | None, low: int | Non
     check_values({f"autoscale.{name}": value for name, value in given.items() if value is not None})
 
 
-@command("off", needs=Capability.AUTOSCALE)
+@command("off", needs=BuiltinOnly("autoscaling"))
 def off(run: Invocation) -> None:
     """Disable autoscaling and keep the current nodes.
 
@@ -79,7 +79,7 @@ def off(run: Invocation) -> None:
     run.out.note_if_table("autoscaling is off; the current nodes stay in the cluster")
 
 
-@command("status", needs=Capability.AUTOSCALE)
+@command("status", needs=BuiltinOnly("autoscaling"))
 def status(run: Invocation) -> None:
     """Show the current load, the next step and anything that blocks scaling.
 

@@ -6,7 +6,7 @@ from typing import Annotated
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path, complete_from
 from kvctl.cli.registration import command, validates
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
 from kvctl.transfer.backup import overlapping_read_quorum, require_no_backup, write_backup
@@ -16,7 +16,7 @@ from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.client_messages import FailureCause
 
 
-@command("backup", needs=Capability.BACKUP)
+@command("backup", needs=BuiltinOnly("backups"))
 def backup(
     run: Invocation,
     directory: Annotated[Path, "DIR", "Backup directory; created if it does not exist."],

@@ -15,7 +15,7 @@ from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
 from kvctl.cli.registration import command, prechecks
 from kvctl.cli.render.faults import fault_columns
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.engine.faults import FaultOptions, Injected, disk_effect, new_fault
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import assume_nodes, expand_selectors, node_groups
@@ -33,7 +33,7 @@ DryRun = Annotated[
     bool,
     "Show what each side of the partition could read and write, and what clients could with other "
     "values of R and W, without cutting any links.",
-    Capability.EXPLAIN,
+    BuiltinOnly("explanations and dry runs"),
 ]
 Hidden = Annotated[
     bool,

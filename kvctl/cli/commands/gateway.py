@@ -12,7 +12,7 @@ from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command, validates
 from kvctl.cluster.lifecycle.sidecars import gateway_document
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.errors import ExitCode
 from kvctl.gateway import peer_auth
 from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind
@@ -37,7 +37,7 @@ ResetAuth = Annotated[
 ]
 
 
-@command("redis", needs=Capability.GATEWAY)
+@command("redis", needs=BuiltinOnly("gateways"))
 def redis(
     run: Invocation,
     *,
@@ -153,7 +153,7 @@ def _admits_owner[SettingsT: (GatewaySettings, HttpGatewaySettings)](
     return kind.trusts_owner(settings) and peer_auth.is_supported()
 
 
-@command("http", needs=Capability.GATEWAY)
+@command("http", needs=BuiltinOnly("gateways"))
 def http(
     run: Invocation,
     *,
@@ -209,7 +209,7 @@ def _validate_http(
     check_mutually_exclusive(token_file=token_file, no_auth=no_auth, reset_auth=reset_auth)
 
 
-@command("off", needs=Capability.GATEWAY)
+@command("off", needs=BuiltinOnly("gateways"))
 def off(
     run: Invocation,
     gateway: Annotated[GatewayName | None, "GATEWAY", "Gateway to stop (default: both)."] = None,
@@ -233,7 +233,7 @@ def off(
             run.out.note_if_table("the HTTP gateway is off")
 
 
-@command("status", needs=Capability.GATEWAY)
+@command("status", needs=BuiltinOnly("gateways"))
 def status(
     run: Invocation,
     gateway: Annotated[GatewayName | None, "GATEWAY", "Gateway to show (default: both)."] = None,

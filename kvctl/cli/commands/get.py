@@ -213,7 +213,7 @@ def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool, newline:
     if not result.found:
         hint: Hint = hint_for_pattern(result.text) or equivalent_hint("get", result.text)
         # Skip the hint for scripts, which often just probe for a key.
-        if not hint and is_table and Capability.KEY_HISTORY in run.engine.capabilities:
+        if not hint and is_table and Capability.BUILTIN in run.engine.capabilities:
             why_command = command_arguments("why", [result.text])
             hint = Advice("run {} to see whether the key was ever written or deleted", why_command)
         return run.report_error(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))

@@ -93,7 +93,7 @@ def gossip(
         return
     if silent:
         run.out.note(f"no response from {summarize_list(silent)}")
-    if Capability.EXPLAIN in run.engine.capabilities and group_suspicions(document):
+    if Capability.BUILTIN in run.engine.capabilities and group_suspicions(document):
         run.out.note_if_table(
             Advice("hint: run {} to see why a node is suspect or down", ("gossip", "--explain"))
         )

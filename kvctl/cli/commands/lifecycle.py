@@ -15,7 +15,7 @@ from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command, validates
 from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.engine.roles import NodeControl
 from kvctl.errors import ClusterNotFoundError, ExitCode, LastCopyError
 from kvctl.paths import cluster_directory
@@ -37,7 +37,7 @@ DryRun = Annotated[
     bool,
     "Show the shares of keys that clients could still get and put, with the cluster's R and W and "
     "with other values, without affecting any node.",
-    Capability.EXPLAIN,
+    BuiltinOnly("explanations and dry runs"),
 ]
 
 

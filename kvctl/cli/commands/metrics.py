@@ -10,7 +10,7 @@ from typing import Annotated
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import check_mutually_exclusive
 from kvctl.cli.registration import command, prechecks, validates
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.errors import PortTakenError
 from kvctl.health.status_report import assess_status, with_lateness
 from kvctl.metrics.exposition import TextFormat, format_metrics
@@ -23,7 +23,7 @@ METRICS_TIMEOUT_S = 1.0
 _ASSETS_DIR = Path(__file__).parents[2] / "metrics"
 
 
-@command("metrics", needs=Capability.METRICS)
+@command("metrics", needs=BuiltinOnly("metrics"))
 def metrics(
     run: Invocation,
     *,

@@ -390,7 +390,7 @@ def _follow_change(
 
 def _note_capacity_limits(run: Invocation, config: ClusterConfig, change: MembershipChange) -> None:
     """Note each share of the ring that a replica limit will set, despite the new capacities."""
-    if change.capacities and Capability.EXPLAIN in run.engine.capabilities:
+    if change.capacities and Capability.BUILTIN in run.engine.capabilities:
         for limit in describe_capacity_limits(config, change.capacities):
             run.out.note(limit)
 

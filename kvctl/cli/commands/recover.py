@@ -15,7 +15,7 @@ from kvctl.cluster.lost_found.diagnoses import next_step
 from kvctl.cluster.lost_found.recover import Recovery, Result
 from kvctl.cluster.lost_found.removed_disks import describe_disks, removed_disks, restore_hint
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.errors import ExitCode
 from kvctl.schemas.storage import LostFoundEntry, RecoverDocument, RecoveredKey
 from kvctl.terminal.output import Columns, Table, escape_line
@@ -42,7 +42,7 @@ _SKIPPED = {
 """For each reason to skip a key, the description of such keys and a hint."""
 
 
-@command("recover", needs=Capability.SALVAGE, ignore_broken_pipe=True)
+@command("recover", needs=BuiltinOnly("salvaging corrupt SSTables"), ignore_broken_pipe=True)
 def recover(
     run: Invocation,
     *,

@@ -11,7 +11,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path
 from kvctl.cli.registration import command
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, read_manifest
@@ -23,7 +23,7 @@ from kvctl_node.errors import InvalidRequestError
 _ARCHIVE_NAME = r"(?i).*\.(zip|7z|tgz|tar(\.\w+)?)"
 
 
-@command("restore", needs=Capability.BACKUP, ignore_broken_pipe=True)
+@command("restore", needs=BuiltinOnly("backups"), ignore_broken_pipe=True)
 def restore(
     run: Invocation,
     directory: Annotated[Path, "DIR", "Directory that contains the backup."],

@@ -11,7 +11,7 @@ from kvctl.cli.render.ring_comparison import show_comparison
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.schemas.cluster import RingDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import natural_order
@@ -28,7 +28,7 @@ def ring(
         bool,
         "Compare this ring's balance, and the data that moves when a node joins, with modulo "
         "hashing and with a classic ring of random tokens.",
-        Capability.EXPLAIN,
+        BuiltinOnly("explanations and dry runs"),
     ] = False,
 ) -> None:
     """Show each node's share of the token ring.

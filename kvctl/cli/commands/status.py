@@ -79,7 +79,7 @@ def status(
         result = assess_cluster(run.engine, timeout_s=timeout_s, probe_timeout_s=probe_timeout_s)
         report = result.status
         # A probe would wait for the nodes that do not respond, and those are reported anyway.
-        should_probe = report.is_all_up and Capability.GATEWAY in run.engine.capabilities
+        should_probe = report.is_all_up and Capability.BUILTIN in run.engine.capabilities
         failing = failing_gateways(run.builtin().directory) if should_probe else {}
         if watch:
             run.out.clear_screen()

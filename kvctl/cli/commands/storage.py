@@ -6,7 +6,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.engine.roles import StorageControl
 from kvctl.errors import ExitCode
 from kvctl.schemas.storage import StorageDocument
@@ -73,7 +73,7 @@ def compact(
     return _show(run, document, _COMPACT_COLUMNS)
 
 
-@command("salvage", needs=Capability.SALVAGE, ignore_broken_pipe=True)
+@command("salvage", needs=BuiltinOnly("salvaging corrupt SSTables"), ignore_broken_pipe=True)
 def salvage(
     run: Invocation, node: Annotated[str, "NODE", "Node with corrupt files.", known_nodes]
 ) -> ExitCode:

@@ -32,7 +32,7 @@ from kvctl.cluster.config.quorum_overlap import stale_reads_note
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.cluster.processes.orphans import stop_leftover_processes
 from kvctl.engine.base import Engine
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.engine.config_diff import setting_names
 from kvctl.engine.reports import UpReport
 from kvctl.engine.roles import ClusterControl
@@ -200,7 +200,7 @@ def up(
     ] = None,
     requested: ClusterOptions,
     redis: Annotated[
-        bool, "Also start the Redis gateway (see `kvctl gateway redis`).", Capability.GATEWAY
+        bool, "Also start the Redis gateway (see `kvctl gateway redis`).", BuiltinOnly("gateways")
     ] = False,
     fg: Annotated[
         bool,
@@ -231,7 +231,7 @@ def up(
     if is_inferred:
         _announce_inferred(run, engine.name)
     if redis:
-        engine.require(Capability.GATEWAY, ("up", "--redis"))
+        engine.require(BuiltinOnly("gateways"), ("up", "--redis"))
 
     def start() -> None:
         with nullcontext() if fg else _report_running_nodes(run):
@@ -337,7 +337,7 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
         run.out.note(f"replicas per data center: {replicas}; consistency level: {config.level}")
     if config.linearizable:
         run.out.note(linearizable_note(config.linearizable))
-    if Capability.EXPLAIN in run.engine.capabilities:  # Other engines place replicas differently.
+    if Capability.BUILTIN in run.engine.capabilities:  # Other engines place replicas differently.
         for limit in describe_capacity_limits(config):
             run.out.note(limit)
         for note in slow_write_notes(config):

@@ -30,7 +30,7 @@ from kvctl.cli.watch.registration import notify_nodes, registered
 from kvctl.cli.watch.values import Outcome, read_values
 from kvctl.client import Client
 from kvctl.client.scans import pages_of
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.errors import HomeError, MissedChangesError, WaitTimeoutError
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import sleep_while_stdout_open
@@ -55,7 +55,7 @@ class _KeyFilter(NamedTuple):
         return key == self.prefix if self.is_exact else key.startswith(self.prefix)
 
 
-@command("watch", needs=Capability.KEY_HISTORY)
+@command("watch", needs=BuiltinOnly("key histories"))
 def watch(
     run: Invocation,
     prefix: Prefix = b"",

@@ -34,7 +34,7 @@ from kvctl.client.observing import observe_key
 from kvctl.client.results import GetResult, stored_object
 from kvctl.client.stale_reads import describe_staleness, is_last_resort
 from kvctl.cluster.config.quorum_overlap import reads_fall_back
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.engine.key_copies import KeyCopies, display_dot, stored_versions
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.roles import Copies
@@ -69,7 +69,7 @@ class _State(NamedTuple):
     lost: Sequence[Write]
 
 
-@command("why", needs=Capability.KEY_HISTORY)
+@command("why", needs=BuiltinOnly("key histories"))
 def why(
     run: Invocation,
     key: Annotated[bytes, "KEY", "Key to explain; it may have been deleted."],

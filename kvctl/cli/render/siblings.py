@@ -40,7 +40,7 @@ def maybe_trace(
 
     Otherwise, the context manager does nothing and yields None. `file` is the value of `--trace`.
     """
-    explains_from_trace = explain and Capability.TRACING in run.engine.capabilities
+    explains_from_trace = explain and Capability.BUILTIN in run.engine.capabilities
     if file is None and not explains_from_trace:
         return nullcontext()
     if str(file) == "-":

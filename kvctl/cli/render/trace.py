@@ -148,7 +148,7 @@ def trace(
     Raises `OSError` before the request if the file cannot be opened, and `OutputError` if the
     trace of a successful request cannot be written. A failed request raises its own error.
     """
-    assert isinstance(client, Client)  # Only the built-in engine has `Capability.TRACING`.
+    assert isinstance(client, Client)  # Only the built-in engine has `Capability.BUILTIN`.
     trace_file = _open(file) if file else nullcontext()
     with trace_file as output, AdminClient(directory, config) as nodes:
         request = RequestTrace(

@@ -45,7 +45,7 @@ from kvctl.dashboard.actions.syntax import (
 from kvctl.dashboard.model.hint_queues import hint_queues
 from kvctl.engine.action_text import PAST_TENSE
 from kvctl.engine.base import Need
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.engine.node_selectors import check_names, expand_selectors
 from kvctl.engine.roles import (
     BackgroundWork,
@@ -512,7 +512,9 @@ COMMANDS: dict[str, DashboardCommand] = {
     "doctor": _runs("doctor", "", lambda *_: doctor()),
     "where": _runs("where", "keys", _where, operands="KEY"),
     "inspect": _key_command("inspect", "watch each node's copy of a key", "--node", Copies),
-    "why": _key_command("why", "watch the history of a key", "--diagram", Capability.KEY_HISTORY),
+    "why": _key_command(
+        "why", "watch the history of a key", "--diagram", BuiltinOnly("key histories")
+    ),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),
     "gossip": _page_command("gossip", "overview"),

@@ -39,7 +39,7 @@ from kvctl.dashboard.model.partition_detection import explain_timeout
 from kvctl.dashboard.screens import Dialog, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly, Capability
 from kvctl.engine.roles import ClusterControl, MembershipControl, NodeControl, Settings
 from kvctl_node.advice import Advice
 from kvctl_node.errors import StoreError
@@ -174,7 +174,7 @@ class EngineActionRunner:
         try:
             command = check_capabilities(self._engine, words)
             if command.needs is Settings:  # The dashboard changes only the quorums.
-                self._engine.require(Capability.QUORUM_SETTINGS)
+                self._engine.require(BuiltinOnly("changing the default quorums"))
             if command.needs in _NEED_THE_LOCK:
                 self._tasks.check_unlocked(command.path)
         except StoreError as error:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from kvctl.cli.app import find_command
 from kvctl.cli.parameters import AFTER_OPTIONS, Parameter, RawValues
 from kvctl.cli.parsing import Command, selected_clusters
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import BuiltinOnly
 from kvctl.engine.roles import Settings
 from kvctl_node.advice import command_arguments, command_line
 from kvctl_node.errors import InvalidRequestError
@@ -60,7 +60,7 @@ class Syntax(NamedTuple):
         """Return False if `engine` lacks what the dashboard needs for this command."""
         needs = self.definition.needs
         if needs is Settings:  # The dashboard changes only the quorums.
-            needs = Capability.QUORUM_SETTINGS
+            needs = BuiltinOnly("changing the default quorums")
         return engine is None or needs is None or engine.supports(needs)
 
     @property

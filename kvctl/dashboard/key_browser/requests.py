@@ -239,7 +239,7 @@ class KeyStore:
         except StoreError as error:
             result = error
         place = self._engine.ring(timeout_s=REQUEST_TIMEOUT_S).locate(key.encode())
-        events = self._events(key) if self._engine.supports(Capability.KEY_HISTORY) else None
+        events = self._events(key) if self._engine.supports(Capability.BUILTIN) else None
         return KeyDetails(key, result, self._engine.supports(Capability.SIBLINGS), place, events)
 
     def _events(self, key: str) -> list[NodeEvent]:

@@ -224,9 +224,7 @@ def _build_plan(
     if not is_temporary and (run.raw_values("nodes") or new.mode):
         raise InvalidRequestError("--nodes and --mode cannot be used with -c or --target")
     # An engine without cluster-wide quorum settings takes them with each request.
-    is_per_request = (
-        cluster is not None and Capability.QUORUM_SETTINGS not in run.engine.capabilities
-    )
+    is_per_request = cluster is not None and Capability.BUILTIN not in run.engine.capabilities
     if cluster is not None and not is_per_request and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
             "-r and -w cannot be used with -c",

@@ -133,7 +133,7 @@ def test_gossip_explains_lateness_only_where_it_applies(
     monkeypatch: pytest.MonkeyPatch, state: dict[str, PeerSnapshot], is_late: bool
 ) -> None:
     measuring(engine := cluster(), **state)
-    engine.capabilities |= {Capability.EXPLAIN}
+    engine.capabilities |= {Capability.BUILTIN}
     monkeypatch.setattr(Invocation, "builtin", Mock())
     monkeypatch.setattr("kvctl.cli.commands.gossip.read_suspicion_events", Mock(return_value={}))
     assert (N2_IS_LATE in kvctl(engine, "gossip", "--explain").stderr) == is_late

@@ -94,5 +94,5 @@ def test_a_missing_capability_is_one_sentence(
 def test_every_capability_is_needed_by_a_command_or_option() -> None:
     commands = [command for command in all_commands() if command.needs is not None]
     needed = {item.needs for command in commands for item in (command, *command.parameters)}
-    # `config set` serves both engines, so only the dashboard and `check` need this one.
-    assert set(Capability) - needed == {Capability.QUORUM_SETTINGS}
+    # Commands ask for this one through `BuiltinOnly`, which names their feature.
+    assert set(Capability) - needed == {Capability.BUILTIN}
