@@ -5,7 +5,7 @@ next. The clients are long-lived, or new for each request as in a script or the 
 grow in steps, so that the nodes notice one lost peer before another. These properties must hold:
 
 1. Under one partition or isolation, a write whose key has a quorum of primary replicas on one side
-   never has an unknown outcome, and is never left to fallback nodes. A moving range needs a quorum
+   never has an unknown outcome, and is never left on the other side. A moving range needs a quorum
    of both of its replica sets.
 2. A read returns the client's last write, or is marked as possibly stale.
 3. After the heal, a key whose writes all succeeded has its last value: it has no sibling, and does
@@ -215,10 +215,12 @@ class _Run:
 
     def _has_quorum(self, key: _Key) -> bool:
         """Return whether one side of the partition has a quorum of each of the key's sets."""
+        return any(self._reaches_quorum(node, key) for node in key.replica_sets[0])
+
+    def _reaches_quorum(self, node: str, key: _Key) -> bool:
         reaches, needed = self.start.faults.reaches, self.start.quorum
-        return any(
-            all(sum(reaches(node, other) for other in each) >= needed for each in key.replica_sets)
-            for node in key.replica_sets[0]
+        return all(
+            sum(reaches(node, other) for other in each) >= needed for each in key.replica_sets
         )
 
     def _report(self, key: _Key, problem: str) -> None:
@@ -242,7 +244,9 @@ class _Run:
         else:
             key.values = () if value is None else (value,)
             key.missed_by = {to for by, to in self.cluster.cut if by == result.coordinator}
-            if not self._has_primary_quorum(key, result):
+            # In a very short attempt, a fallback node can respond just before a reachable primary.
+            is_sent_to_quorum = is_guaranteed and self._reaches_quorum(result.coordinator, key)
+            if not (is_sent_to_quorum or self._has_primary_quorum(key, result)):
                 key.is_judged = False
                 if is_guaranteed:
                     self._report(key, f"was left to fallback nodes: {result.acked}")
