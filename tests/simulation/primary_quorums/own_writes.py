@@ -30,6 +30,7 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlanner
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 from kvctl_node.protocol.link_fault import CLIENT
 from kvctl_node.topology.cluster_map import Phase
+from tests.simulation.primary_quorums.fault_starts import leave_a_write_to_fallback_nodes
 from tests.simulation.primary_quorums.faults import Faults
 from tests.support.held_change import hold_change
 
@@ -163,7 +164,11 @@ def write_without_a_search(patch: pytest.MonkeyPatch) -> None:
 
 
 def stay_with_a_late_primary(patch: pytest.MonkeyPatch) -> None:
-    """Let a fallback node keep a request on a coordinator whose second primary is late."""
+    """Let a fallback node keep a request on a coordinator whose second primary is late.
+
+    The client would still finish such a write on the other primaries, so that is disabled too.
+    """
+    leave_a_write_to_fallback_nodes(patch)
     patch.setattr(Redirector, "redirect_from_fallbacks", lambda *_: None)
 
 
