@@ -2,7 +2,7 @@
 
 Within a data center, a poor choice costs only latency, because a node that reaches too few of the
 key's primary replicas redirects the request (`primary_search`). A short-lived client has no
-topology and picks a random member, but fetches the topology when retries look likely. A long-lived
+topology and picks a random member, but may fetch the topology after a rejection. A long-lived
 client routes a write to the key's first healthy replica, and a read to the least busy one.
 Consecutive reads are batched into one frame where possible, because per-frame overhead dominates
 the cost of a read.

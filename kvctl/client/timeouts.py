@@ -29,10 +29,6 @@ class TimeoutHandler(Dispatcher):
                 self._assign(pending, now)
             elif now >= pending.attempt_ends and pending.state in ON_NODE:
                 self._on_attempt_timeout(pending, now)
-        if self.router.topology is None and any(
-            _may_need_retry(pending, now) for pending in self._in_flight.values()
-        ):
-            self.refresher.start()  # A retry through another forwarder might be lost too.
         for pending in self._reads.take_blocked(now):
             self._assign(pending, now)
         self._expire_fences(now)
@@ -141,9 +137,3 @@ class TimeoutHandler(Dispatcher):
             if other is not None or is_past_limit(pending):
                 connection.unsent.remove(pending)
                 self._assign(pending, now)
-
-
-def _may_need_retry(pending: Pending, now: float) -> bool:
-    """Return whether a write that any replica could take has used half of its first attempt."""
-    is_halfway = now >= (pending.started_at + pending.attempt_ends) / 2
-    return pending.writes and pending.is_movable and pending.has_time_for_retry and is_halfway

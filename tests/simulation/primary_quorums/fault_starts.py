@@ -25,10 +25,9 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from kvctl.client import Client, Pending, PutResult, timeouts
+from kvctl.client import Client, Pending, PutResult
 from kvctl.client.client import DEFAULT_TIMEOUT_S, prefer_first_replica
 from kvctl.client.replies import ReplyHandler
-from kvctl.client.routing import Router
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.cluster import SimulatedCluster
 from kvctl.extensions.simulated_cluster.driver import Driver
@@ -324,9 +323,3 @@ def relay_a_retry(patch: pytest.MonkeyPatch) -> None:
 def forget_when_a_write_was_stored(patch: pytest.MonkeyPatch) -> None:
     """Make a retry allow for clock skew when it looks for the first attempt."""
     patch.setattr(unfinished_put, "_find_stored_as", lambda *_: None)
-
-
-def retry_through_any_node(patch: pytest.MonkeyPatch) -> None:
-    """Make a new client retry a write without having learned the key's replicas."""
-    patch.setattr(timeouts, "_may_need_retry", lambda *_: False)
-    patch.setattr(Router, "needs_topology_to_retry", False)

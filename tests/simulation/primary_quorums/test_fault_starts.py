@@ -11,7 +11,6 @@ from tests.simulation.primary_quorums.fault_starts import (
     leave_a_write_to_fallback_nodes,
     never_finish_a_write,
     relay_a_retry,
-    retry_through_any_node,
     run_start,
 )
 from tests.simulation.primary_quorums.faults import Faults
@@ -55,7 +54,6 @@ def test_properties_hold_at_the_edges_of_a_partition(seed):
         (leave_a_write_to_fallback_nodes, lambda start: start.first_step),
         (relay_a_retry, lambda start: start.dc),
         (forget_when_a_write_was_stored, lambda start: start.has_busy_key),
-        (retry_through_any_node, lambda start: start.nodes > 10 and start.round_trip_s == 0.4),
     ],
 )
 def test_search_of_the_edges_catches_a_mutant(monkeypatch, mutant, is_relevant):

@@ -327,8 +327,6 @@ def test_late_response_counts_only_if_successful_and_the_retry_has_expired(
     contacted: list[ScriptedNode] = []
 
     def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
-        if not isinstance(request, ClientPut):  # A waiting client asks for the topology.
-            return node.respond(request)
         contacted.append(node)
         if len(contacted) == 1:
             assert retried.wait(DEADLINE_S)
