@@ -21,7 +21,7 @@ from kvctl.client.attempts import NO_ATTEMPTS, Attempt, AttemptOutcome, Attempts
 from kvctl.client.batch_failures import see_failure
 from kvctl.client.clock import ClientClock
 from kvctl.client.request_states import DONE, FINISHING_STATES, TRANSITIONS, Event, State
-from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
+from kvctl.client.results import GetResult, IncrementResult, PutResult, RetriedPutResult, SetResult
 from kvctl_node.config.data_centers import Quorum, quorum_size
 from kvctl_node.errors import ProtocolError, StoreError
 from kvctl_node.protocol.client_messages import (
@@ -478,7 +478,8 @@ class PendingPut(Pending):
         """
         reply = self.wait_for_reply()
         assert isinstance(reply, PutDone)
-        return PutResult(
+        is_retried = self.attempts and self.attempts.may_be_applied
+        return (RetriedPutResult if is_retried else PutResult)(
             self.key, reply, cluster_id=self.driver.cluster_id, failover_dc=self.failover_dc
         )
 

@@ -624,6 +624,13 @@ class PutResult:
         return f"PutResult({self.text!r}, acked by {', '.join(self.acked)})"
 
 
+class RetriedPutResult(PutResult):
+    """The result of a write that an earlier attempt may have stored on other replicas.
+
+    Its `version` need not cover the versions that were superseded there.
+    """
+
+
 class IncrementResult(PutResult):
     """The result of `Client.increment`."""
 

@@ -185,11 +185,19 @@ def _delete_prefix(
             delete_prefix.delete_prefix(run, client, prefix, options)
 
 
+def _is_first_write(result: PutResult) -> bool:
+    """Return whether a write's clock proves that its key had never been written."""
+    from kvctl.client.results import RetriedPutResult  # noqa: PLC0415 - keeps `put` fast to start
+
+    is_only_dot = sum(count for _, count in result.version) == 1
+    return is_only_dot and not isinstance(result, RetriedPutResult)
+
+
 def _show_delete(
     run: Invocation, context: str | None, result: PutResult, extra: dict[str, Any]
 ) -> None:
     has_clock = Capability.SIBLINGS in run.engine.capabilities
-    is_first_write = has_clock and sum(count for _, count in result.version) == 1
+    is_first_write = has_clock and _is_first_write(result)
     # A node does not always know `was_absent`, but a key's first write cannot replace a value.
     if context is not None or result.degraded or not (result.was_absent or is_first_write):
         show_put(run, result, "deleted", extra)

@@ -1,5 +1,6 @@
 """The client's one retry of a write that a coordinator stored, but could not finish."""
 
+from itertools import count
 from statistics import median
 
 import pytest
@@ -7,6 +8,7 @@ from msgspec.structs import replace
 
 from kvctl.analysis.keys.history_text import describe_write
 from kvctl.analysis.keys.key_history import trace_history
+from kvctl.cli.commands.delete import _is_first_write
 from kvctl.client.client import DEFAULT_TIMEOUT_S, prefer_first_replica
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.extensions.simulated_cluster.network import LinkQuality
@@ -284,6 +286,19 @@ def test_a_write_that_a_fallback_node_acknowledged_is_finished_on_the_primaries(
     assert cluster.attempts == [(cluster.first, 0), (cluster.second, 1)]
     cluster.client.delete(cluster.key)
     assert cluster.values_after_heal() == []
+
+
+def test_a_finished_delete_does_not_claim_that_the_key_was_absent():
+    """Only the first attempt finds the value, so the retry is the key's first write on its side."""
+    cluster = half_noticed()
+    ring = cluster.ring
+    keys = (b"new%d" % number for number in count())
+    key = next(key for key in keys if ring.partition_of(key) == ring.partition_of(cluster.key))
+    cluster.client.put(key, "minority", blind=True, via=cluster.first, timeout_s=0.6)
+    result = cluster.client.delete(key)
+    assert (result.version, result.degraded) == ([(cluster.second, 1)], False)
+    assert not result.was_absent
+    assert not _is_first_write(result)
 
 
 @pytest.mark.parametrize("needs_primaries", [True, False])
