@@ -641,8 +641,9 @@ class PutCoordinator(RequestCoordinator):
     def _offer_retry[Response: (Failed, PutDone)](self, reply: Response) -> Response:
         if self._refused_by:
             return reply
-        recent = b"" if self.id & ROUND_BITS else self._minted.record.recent
-        return offer_retry(self.here, self._request, self._plan, self._quorum, reply, recent)
+        request = as_retry(self._request) if self.id & ROUND_BITS else self._request
+        recent = self._minted.record.recent
+        return offer_retry(self.here, request, self._plan, self._quorum, reply, recent)
 
     def _note_sufficient_w(self, failure: Failed, reads: Quorum) -> Failed:
         return put_responses.note_sufficient_w(

@@ -44,7 +44,8 @@ def offer_retry[Reply: (Failed, PutDone)](
     """Return `reply` with the silent primary replicas, if one of them could finish the put.
 
     `tally` has the responses of the put's last round, none of which may be a refusal. `recent` is
-    the idempotency log that was stored with the put, if that round was its first.
+    the idempotency log that was stored with the put. After the first round, `request` must be
+    marked as a retry.
     """
     if request.kind == PutKind.UPDATE or not _is_unfinished(request, tally, reply):
         return reply
@@ -57,7 +58,7 @@ def offer_retry[Reply: (Failed, PutDone)](
     was_awaited = any(node in tally.nodes for node in silent)
     if not was_awaited or count_shortfall(quorums, others):
         return reply
-    stored_as = _find_stored_as(request, recent)
+    stored_as = _find_stored_as(request, recent, here.timing.clock_skew_ms)
     return replace(
         reply, coordinator=here.name, silent=silent, primary_quorums=quorums, stored_as=stored_as
     )
@@ -69,10 +70,11 @@ def _is_unfinished(request: ClientPut, tally: Quorum, reply: Failed | PutDone) -
     return request.needs_primaries and bool(tally.find_missing_primaries(tally.nodes))
 
 
-def _find_stored_as(request: ClientPut, recent: bytes) -> StoredAs | None:
-    """Return the timestamp and dot of the put, or None if another attempt may have others."""
-    if not request.attempt:
-        for record in decode_idempotency_log(recent).applied:
-            if record.request == (request.client, request.sequence):
-                return record.stamp_ms, record.actor, record.counter
+def _find_stored_as(request: ClientPut, recent: bytes, skew_ms: int) -> StoredAs | None:
+    """Return the earliest timestamp that a record of the put can have, and the put's dot here."""
+    for record in decode_idempotency_log(recent).applied:
+        if record.request == (request.client, request.sequence):
+            # An earlier attempt may have been stored at any time since the request began.
+            stamp_ms = request.started_ms - skew_ms if request.attempt else record.stamp_ms
+            return stamp_ms, record.actor, record.counter
     return None

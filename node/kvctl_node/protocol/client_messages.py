@@ -26,7 +26,7 @@ TRACED: Final = 1 << 62
 """The ID bit that marks a request or message as traced (see `trace_messages`)."""
 
 StoredAs = tuple[int, str, int]
-"""The timestamp of a put's idempotency record, followed by its dot."""
+"""The earliest timestamp of a put's idempotency records, followed by its dot."""
 
 
 class PutKind(IntEnum):
@@ -91,7 +91,7 @@ class _PutFlags(_Redirectable, frozen=True, gc=False, kw_only=True):
     """Whether `expires_ms` is a TTL added to the client's clock. The node then rejects the put
     with cause 16 if `started_ms` is more than `timing.clock_skew_ms` in the past."""
     stored_as: StoredAs | None = None
-    """For a retry, the `stored_as` of the reply to the first attempt. It lets a node rule out that
+    """For a retry, the `stored_as` of the reply that offered it. It lets a node rule out the first
     attempt on a busy key, and recognize a write that has superseded it."""
 
 
@@ -457,7 +457,7 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     is_referral: bool = False
     """True if `hint` only advises checking the nodes and the network faults."""
     stored_as: StoredAs | None = None
-    """With `coordinator`, the timestamp, actor and counter under which it stored a first attempt,
+    """With `coordinator`, the earliest timestamp of the stored write, and its actor and counter,
     or nil. Copy it to the retry."""
 
     @property

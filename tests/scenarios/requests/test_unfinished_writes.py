@@ -358,6 +358,16 @@ def test_the_retry_does_not_replace_a_write_that_has_superseded_the_first_attemp
     assert cluster.values_after_heal() == [b"successor"]
 
 
+def test_the_retry_does_not_replace_a_write_that_has_superseded_a_later_attempt():
+    cluster = half_noticed()
+    reply = cluster.put_with(cluster.first, "new", attempt=1, needs_primaries=True)
+    seen = cluster.client.get(cluster.key, r=1, via=cluster.first)
+    assert seen.value == b"new"
+    cluster.client.put(cluster.key, "successor", context=seen.context, via=cluster.second)
+    cluster.put_with(cluster.second, "new", attempt=2, stored_as=reply.stored_as)
+    assert cluster.values_after_heal() == [b"successor"]
+
+
 def test_a_dead_and_a_paused_replica_delay_a_write_only_until_the_fallback_node_counts():
     cluster = CutCluster(is_cut=False)
     cluster.kill(cluster.third)
@@ -407,8 +417,9 @@ def test_only_the_first_attempt_has_a_known_time():
     assert isinstance(reply, Failed) and reply.kind == FailureKind.INDETERMINATE
     cluster.tap = lambda _, __, message: type(message) is not ReplicaPut
     cluster.run_for(1)
-    reply = cluster.put_with(cluster.second, "new", attempt=1)
-    assert reply.silent and reply.stored_as is None
+    sent_ms = cluster.now.wall_ms
+    reply = cluster.put_with(cluster.second, "new", attempt=1, started_ms=sent_ms)
+    assert reply.silent and reply.stored_as[0] == sent_ms - cluster.config.timing.clock_skew_ms
 
 
 # ---------------------------------------------------------------- later writes of the key
