@@ -171,20 +171,27 @@ def bench(
         return _print_report(run, report, what.rate, older_keys)
     may_be_stale = not (target or local_store) and _lacks_overlap(run, order.options)
     _announce_preload(run, options, clients)
-    printer = _IntervalPrinter(run.out)
     with interrupt_on_termination():
-        with _publishing(run, target) as publisher:
-            report = run_bench(
-                order,
-                clients=clients,
-                baseline=yardstick,
-                keep=keep,
-                on_interval=printer,
-                publisher=publisher,
-            )
-        if publisher is not None and publisher.problem:
-            run.out.warn(f"the dashboard lacks some of this run's figures: {publisher.problem}")
+        report = _measure(run, order, clients=clients, baseline=yardstick, keep=keep)
         return _print_report(run, report, what.rate, older_keys, may_be_stale=may_be_stale)
+
+
+def _measure(
+    run: Invocation, order: WorkerConfig, *, clients: int, baseline: bool, keep: bool
+) -> BenchReport:
+    """Run the benchmark, printing each interval and publishing it for the dashboard."""
+    with _publishing(run, order.target) as publisher:
+        report = run_bench(
+            order,
+            clients=clients,
+            baseline=baseline,
+            keep=keep,
+            on_interval=_IntervalPrinter(run.out),
+            publisher=publisher,
+        )
+    if publisher is not None and publisher.problem:
+        run.out.warn(f"the dashboard lacks some of this run's figures: {publisher.problem}")
+    return report
 
 
 @validates(bench)
