@@ -17,6 +17,7 @@ WITHOUT_A_PUBLIC_WAY = {
     "guarded_app.py": {
         *("_dispatch_message", "_fatal_error", "_handle_exception", "_register_child", "_skip"),
     },
+    "input_parser.py": {"_xterm_parser"},
     "stall_watchdog.py": {"_driver"},
     "terminal_size.py": {"_get_terminal_size"},
     "prompt.py": {"_position_to_cell", "_value"},

@@ -150,7 +150,7 @@ def test_a_note_says_if_a_client_may_not_find_a_side(
     kvctl: Command, home: Path, nodes: int, may_give_up: bool
 ) -> None:
     with faulty_store(home, plain_config(nodes)):
-        assert ("gives up" in kvctl("partition", "n1,n2", "--dry-run").stderr) == may_give_up
+        assert ("can fail" in kvctl("partition", "n1,n2", "--dry-run").stderr) == may_give_up
 
 
 def test_a_full_disk_makes_the_shares_upper_bounds_only_in_a_partition(

@@ -228,7 +228,7 @@ def test_messages_on_a_terminal_name_their_subject_and_suggest_commands_that_par
         ("del --prefix user* --dry-run", 2, "--prefix user"),
         ("del --prefix -w 3", 2, "kvctl del --prefix 3 -w"),
         ("del --prefix user --dry-run", 0, "1 key"),
-        ("conflicts", 0, "n1"),
+        ("conflicts", 0, "--explain"),
         ("conflicts c*", 2, "kvctl conflicts c"),
         ("resolve cart", 6, "kvctl resolve cart"),
         ("resolve cart --pick n9:9", 2, "n1:1, n1:2"),

@@ -52,8 +52,8 @@ def test_the_status_bar_shows_the_explanation() -> None:
 def test_the_dialog_qualifies_its_promise_of_writes() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("X")
-        assert "can write all keys" in dashboard.text and "A put may time out" in dashboard.text
+        assert "can write all keys" in dashboard.text and "can be slow until" in dashboard.text
         await dashboard.press("c")
-        assert "A put may time out" not in dashboard.text
+        assert "can be slow until" not in dashboard.text
 
     run_dashboard(scenario, *HEALTHY, size=(80, 24))
