@@ -186,7 +186,7 @@ def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
     if "not running" in dry_run.stderr:  # `pause` refuses a dead node.
         return
     smallest_first = [side["through"][0] for side in reversed(dry_run.document["sides"])]
-    may_give_up = "a client gives up" in dry_run.stderr
+    may_give_up = "more requests can fail" in dry_run.stderr
     is_upper_bound = bool(dry_run.document["caveats"])
     trials = [Trial(row, ring) for row in dry_run.document["quorums"]]
     for trial in trials if in_force else ():

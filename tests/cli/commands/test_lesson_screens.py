@@ -21,7 +21,7 @@ def run(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> Iterator[Run]:
 
     def run(line: str) -> str:
         result = kvctl(*line.split(), terminal=True, typed=b"\n")
-        text = result.text + result.stderr
+        text = result.text + re.sub(r".*\x1b\[2K", "", result.stderr)  # A progress bar is erased.
         assert result.code in (0, 1), text
         screen = [f"$ kvctl {line}", *text.splitlines()]
         rows = sum(max(1, -(-len(row) // COLUMNS)) for row in screen)
