@@ -26,7 +26,7 @@ follows it if that takes too long.
 The search also finds the node that retries an unfinished write (see `dispatch`). It then asks only
 the replicas that stayed silent, and accepts only one that lacks no primary. If those replicas are
 paused, or cut off from each other, the write is not sent again. The search waits for none of them
-if so many are down that the others are no quorum.
+if too few of the primary replicas are running to form a quorum.
 """
 
 from collections.abc import Callable, Sequence

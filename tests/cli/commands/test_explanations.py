@@ -73,7 +73,9 @@ def explain_simulated_gossip(cluster: SimulatedCluster) -> str:
     }
     document = GossipDocument(views=views)
     suspicions = group_suspicions(document)
-    evidence = (line for one in suspicions for line in describe_evidence(one, document, {}))
+    evidence = (
+        line for suspicion in suspicions for line in describe_evidence(suspicion, document, {})
+    )
     return " ".join([*summarize_suspicions(suspicions, (), "4s"), *evidence])
 
 
