@@ -53,6 +53,7 @@ STYLE = """\
 .wy-menu a { scroll-margin-top: 50vh }
 .rst-content :not(pre) > code { white-space: normal }
 .rst-content a code { color: inherit; text-decoration: underline }
+#results .pagefind-ui__result-tags { display: none }
 """
 PAGES = {
     "index.md": ROOT / "README.md",

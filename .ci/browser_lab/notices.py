@@ -1,8 +1,8 @@
-"""Collect the licenses of everything that the browser lab bundles.
+"""Collect the licenses of everything that the browser lab and the site's search bundle.
 
-Pyodide's npm package has no license files, so `licenses/` holds those of Pyodide and of the
-software that is compiled into it. SQLite and liblzma require no notice. When you upgrade Pyodide,
-compare that directory with the libraries in its `Makefile.envs`.
+Pyodide's npm package and Pagefind's wheel have no license files, so `licenses/` holds theirs and
+those of the software that is compiled into them. SQLite and liblzma require no notice. When you
+upgrade Pyodide, compare that directory with the libraries in its `Makefile.envs`.
 """
 
 from importlib.metadata import distributions
@@ -25,7 +25,7 @@ def license_notices(scratch: Path) -> str:
             for file in wheel.files or ()
             if file.name.startswith(("LICENSE", "COPYING", "NOTICE"))
         ]
-    parts = ["The kvctl lab includes:", "\n".join(f"* {name}" for name in files)]
+    parts = ["The kvctl lab and the site's search include:", "\n".join(f"* {name}" for name in files)]
     for name, paths in files.items():
         if not paths:
             raise SystemExit(f"cannot bundle {name}: it has no license file")

@@ -365,7 +365,7 @@ def test_the_next_puzzle_opens_at_once_because_the_steps_are_kept(browse: Browse
 
 
 FIRST_RESULTS = {
-    **{name: f"kvctl {name}" for name in ("up", "get", "put", "down", "status")},
+    **{name: f"kvctl {name}" for name in ("up", "get", "put", "down", "status", "lab")},
     "kvctl get": "kvctl get",
     "kvctl up": "kvctl up",
     "--via": "",
