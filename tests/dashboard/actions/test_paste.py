@@ -124,13 +124,18 @@ PASTES = {
     "del k --if-value ": r"del k --if-value $'a\n'",
 }
 """The text at the prompt before and after a line is pasted with its line break."""
+SHELL_PASTES = {
+    "kvctl -c demo del ": "kvctl -c demo del a",
+    "kvctl -c demo put k ": r"kvctl -c demo put k $'a\n'",
+}
+"""The same for whole shell commands, which only the dashboard accepts."""
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("in_lab", [False, True])
 def test_only_a_value_keeps_a_pasted_line_break(in_lab: bool) -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        for before, after in PASTES.items():
+        for before, after in (PASTES if in_lab else PASTES | SHELL_PASTES).items():
             dashboard.app.open_command_prompt(before)
             dashboard.app.post_message(Paste("a\r\n"))
             await dashboard.settle()
