@@ -103,6 +103,8 @@ class Action(NamedTuple):
     """Called once, when the action and its follow-up or task have ended or been canceled."""
     capacity_prompt: str = ""
     """The start of a command that plans the same change with another capacity, or ""."""
+    parts: tuple[Action, ...] = ()
+    """The actions that this one performs in order, if it combines several."""
 
 
 def abbreviate(text: str) -> str:

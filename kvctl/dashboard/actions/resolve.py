@@ -145,7 +145,7 @@ def _batch(actions: Sequence[Action], verb: str, preview: Sequence[str] = ()) ->
         is_final = not undos and any(result.irreversible_reason for result in results)
         return ActionResult(message + problem, undo, _TYPED_IS_FINAL if is_final else "")
 
-    return Action((), perform, preview=tuple(preview))
+    return Action((), perform, preview=tuple(preview), parts=tuple(actions))
 
 
 def _resolve_command(conflict: KeyConflict, rule: str, value: str) -> tuple[str, ...]:

@@ -7,7 +7,10 @@ import pytest
 
 from kvctl.extensions.lab.examples import EXAMPLES, example_text
 from kvctl.extensions.lab.steps.script import parse_script
+from kvctl.extensions.lab.steps.session import Run
+from kvctl.extensions.lab.tui.app import LabApp
 from kvctl.extensions.lab.tui.narrated_app import create_script_app
+from kvctl.text.typed_commands import split_typed_command
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 
 pytestmark = pytest.mark.ci
@@ -59,6 +62,27 @@ def test_the_conflicts_page_merges_lines() -> None:
         assert "no keys have siblings" in lab.text
 
     run_example("siblings", scenario)
+
+
+@pytest.mark.parametrize(("key", "values"), [("m", {"x", "y"}), ("t", {"y"})])
+def test_the_conflicts_page_resolves_every_marked_key(key: str, values: set[str]) -> None:
+    run = Run()
+    for name in ("cart", "list"):
+        for line in (f"put {name} x --blind", "settle", "time 1s", f"put {name} y --blind"):
+            run.take(line)
+    run.take("settle")
+
+    async def scenario(lab: Dashboard) -> None:
+        await lab.press("3")
+        await lab.look_up()
+        await lab.press("V", key)
+        steps = [split_typed_command(line) for line in run.lines[-2:]]
+        assert [words[:2] for words in steps] == [["put", "cart"], ["put", "list"]]
+        assert all(set(words[2].split()) == values for words in steps)
+        await lab.play((":settle", None, ""))
+        assert "no keys have siblings" in lab.text
+
+    run_app(scenario, LabApp(run, paints_per_s=0), (140, 40))
 
 
 def test_the_overview_shows_a_fallback_node_that_was_not_in_the_quorum() -> None:

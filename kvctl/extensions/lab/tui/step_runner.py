@@ -124,6 +124,9 @@ class StepRunner:
         If the action is not available as a step, point the user to the closest equivalent.
         """
         match action.words:
+            case () if action.parts:
+                for part in action.parts:
+                    self.submit(part)
             case ("node", "add", *options):
                 self.try_take(" ".join(("add", *options)).removesuffix(" --plan"))
             case ("node", "rm", name, *_):
