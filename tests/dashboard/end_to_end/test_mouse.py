@@ -48,7 +48,7 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
     terminal.click("● n2")
     terminal.click("● n3")
     # The preview grows in a later frame, which moves the line of keys.
-    terminal.until(re.compile(r"B: n2,n3 .*\n.*A put may time out.*\n.*enter apply").search)
+    terminal.until(re.compile(r"B: n2,n3 .*\n.*Requests can be slow.*\n.*enter apply").search)
     see("partition-moved", " n2,n3 ")
     terminal.click("enter apply")
     terminal.until(lambda screen: "y confirm" in screen or "partitioned the network" in screen)
