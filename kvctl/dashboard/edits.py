@@ -104,7 +104,8 @@ class Edits:
             try:
                 result = action.perform(engine)
             except StoreError as error:
-                error.advice = Advice.join("your edit was kept", CONTINUE_HINT, error.advice)
+                if self._app.is_running:
+                    error.advice = Advice.join("your edit was kept", CONTINUE_HINT, error.advice)
                 raise
             on_done(True)  # After a quit, nothing else would call it.
             return result

@@ -81,10 +81,17 @@ def merged_text(conflict: KeyConflict) -> str:
     return merge_lines(values).decode("utf-8")
 
 
-def replace_siblings(conflict: KeyConflict, value: str) -> Action:
-    """Build an action that replaces all siblings with `value`."""
+def replace_siblings(conflict: KeyConflict, value: str, *, is_resumed: bool = False) -> Action:
+    """Build an action that replaces all siblings with `value`.
+
+    A resumed edit may be older than the siblings, so they are previewed.
+    """
     words = _resolve_command(conflict, "--value", value)
-    return _resolution_action(conflict, words, lambda _: value.encode("utf-8"))
+    preview = []
+    if is_resumed:
+        preview.append(f"The unsaved edit replaces all {len(conflict.versions)} siblings:")
+        preview += [_preview_line(version, kept=False) for version in conflict.versions]
+    return _resolution_action(conflict, words, lambda _: value.encode("utf-8"), preview)
 
 
 def keep_newest(conflict: KeyConflict) -> Action | None:

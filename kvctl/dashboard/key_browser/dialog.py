@@ -60,6 +60,7 @@ from kvctl_node.errors import StoreError
 
 _PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "
 _TOO_MANY_KEYS = "too many keys, so any page may omit some"
+_GONE_QUESTION = "The key has expired or been deleted since this edit began. Saving recreates it."
 
 
 class BrowserPosition(NamedTuple):
@@ -349,20 +350,30 @@ class KeyBrowser(Dialog[BrowserPosition]):
         return await self._call(self._store.read, key)
 
     async def _edit(self, key: str) -> None:
-        if (unsaved := self._edits.unsaved.get(key)) is None:
+        """Edit a key. It is read first, so that a write during the edit counts as concurrent."""
+        initial = self._edits.unsaved.get(key)
+        try:
             seen = await self._current_versions(key)
+        except StoreError:
+            if initial is None:
+                raise
+            # A draft needs no quorum until it is saved, and that read reports its own error.
+            if edit := await self._run_editor(initial, "unknown"):
+                await self._save(edit, await self._current_versions(key))
+            return
+        if initial is None:
             base = seen if seen.type in typed_edits.HELP else None
             initial = Edit(Draft(key, editable_text(seen), "", first_value(seen)), base)
-            if edit := await self._run_editor(initial, seen.expires_ms):
-                await self._save(edit, seen)
-        elif edit := await self._run_editor(unsaved, None):  # Only the save needs a quorum.
-            await self._save(edit, await self._current_versions(key))
+        expires_ms = seen.expires_ms
+        left = None if expires_ms is None else format_time_left(expires_ms, self._cluster_now_ms)
+        if edit := await self._run_editor(initial, left):
+            await self._save(edit, seen)
 
     async def _save(self, edit: Edit, seen: GetResult) -> None:
         key, question = edit.draft.key, self._question_before_saving(edit, seen)
         if question and not await self._confirm((), question, seen):
             return
-        if edit.data_type != seen.type:
+        if seen.found and edit.data_type != seen.type:
             base = seen if seen.type in typed_edits.HELP else None
             edit = self._edits.unsaved[key] = edit._replace(base=base)
         ttl_s = parse_ttl_field(edit.draft.ttl)
@@ -377,18 +388,19 @@ class KeyBrowser(Dialog[BrowserPosition]):
         if len(seen.siblings) > 1:
             return f"The new value replaces all {len(seen.siblings)} siblings:"
         is_shown = self._details is not None and self._details.result is seen
+        if not seen.found:
+            existed = bool(edit.draft.original) or edit.base is not None
+            return _GONE_QUESTION if existed and not is_shown else ""
         is_known = first_value(seen) in (edit.draft.original, edit.draft.text.encode())
-        is_same_type = edit.data_type == seen.type
-        if not seen.found or (is_same_type and (is_shown or is_known or edit.base is not None)):
+        if edit.data_type == seen.type and (is_shown or is_known or edit.base is not None):
             return ""
         return "The key has changed since this edit began. The new value replaces:"
 
-    async def _run_editor(self, initial: Edit, expires_ms: int | None) -> Edit | None:
+    async def _run_editor(self, initial: Edit, time_left: str | None) -> Edit | None:
         """Return the edit that the user wants to save, or None if it was discarded."""
-        left = None if expires_ms is None else format_time_left(expires_ms, self._cluster_now_ms)
         is_resumed = initial.draft.key in self._edits.unsaved
         editor = KeyEditor(
-            initial.draft, time_left=left, data_type=initial.data_type, is_resumed=is_resumed
+            initial.draft, time_left=time_left, data_type=initial.data_type, is_resumed=is_resumed
         )
         closed = asyncio.Future[Edit | None]()
         self._report()

@@ -430,6 +430,7 @@ class ConflictsPage(Page):
 
         edits = self.host.edits
         unsaved = edits.unsaved.get(conflict.key)
+        is_resumed = unsaved is not None
         if unsaved is not None and (unsaved.draft.ttl or unsaved.base is not None):
             self.show_message("this key's unsaved edit needs the key browser", CONTINUE_HINT)
             return
@@ -438,11 +439,12 @@ class ConflictsPage(Page):
             if edit is None:
                 self.show_message(f"edit canceled; {abbreviate(conflict.key)} is unchanged")
             else:
-                action = settling.replace_siblings(conflict, edit.draft.text)
+                action = settling.replace_siblings(conflict, edit.draft.text, is_resumed=is_resumed)
                 self.host.submit_action(edits.saving(edit, action))
 
-        initial = unsaved or Edit(Draft(conflict.key, settling.merged_text(conflict), "", b""))
-        editor = EditDialog(initial.draft, is_resumed=unsaved is not None)
+        merged = settling.merged_text(conflict)
+        initial = unsaved or Edit(Draft(conflict.key, merged, "", merged.encode()))
+        editor = EditDialog(initial.draft, is_resumed=is_resumed)
         edits.open_editor(editor, initial, on_close)
 
 

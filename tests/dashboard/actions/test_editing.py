@@ -1,11 +1,13 @@
 """Tests for the value editor, which must save exactly the text that it holds."""
 
+import threading
 from unittest.mock import Mock
 
 import pytest
 from textual.events import Paste
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.dashboard.exit_report import Draft, ExitNotice
 from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
@@ -85,10 +87,42 @@ def test_a_failed_edit_survives_a_scan_that_an_outage_leaves_incomplete() -> Non
         await open_editor(dashboard, "old", 2)
         assert "xold" in dashboard.text and "(unsaved edit)" in dashboard.text
         dashboard.cluster.error = None
-        await dashboard.play(("ctrl+s", ("put", "k", b"xold"), "resolved the siblings"))
+        await dashboard.play(("ctrl+s y", ("put", "k", b"xold"), "resolved the siblings"))
         assert not dashboard.app.edits.unsaved
 
     run_dashboard(scenario, *busy_cluster())
+
+
+def test_a_resumed_edit_shows_the_siblings_that_it_would_replace() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.edits.adopt(Draft("k", "stale", "", b"old"))
+        await open_editor(dashboard, "newer")
+        await dashboard.press("ctrl+s")
+        assert "drop  n1:1  newer" in dashboard.text
+        await dashboard.press("n", "e")
+        assert "stale" in dashboard.text and not dashboard.cluster.calls
+
+    run_dashboard(scenario, *busy_cluster())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("error", [None, UnavailableError("no quorum")])
+def test_a_save_that_ends_after_a_quit_reports_only_what_still_holds(
+    error: UnavailableError | None,
+) -> None:
+    gate, notices = threading.Event(), list[ExitNotice]()
+    report = Mock(announce=lambda _: gate.set(), deliver=notices.extend)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.exit_report = report
+        await open_editor(dashboard, "old")
+        dashboard.cluster.gate, dashboard.cluster.error = gate, error
+        await dashboard.press("x", "ctrl+s")
+
+    run_dashboard(scenario, *busy_cluster())
+    outcome, *unsaved = notices
+    assert outcome.is_success == (error is None) and "press" not in outcome.hint
+    assert [notice.draft.text for notice in unsaved] == ([] if error is None else ["xold"])
 
 
 def test_a_quit_hands_over_the_text_of_the_open_editor() -> None:

@@ -1,5 +1,6 @@
 """Tests that an edit in the key browser survives until it is saved or discarded."""
 
+import re
 import threading
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -133,6 +134,75 @@ def test_a_quit_reports_a_failed_save_and_hands_over_the_draft(
     ]
 
 
+@pytest.mark.parametrize("change", ["put", "delete"])
+@pytest.mark.parametrize("is_during_the_edit", [False, True])
+@pytest.mark.parametrize("opens_with_a_quorum", [False, True])
+def test_a_resumed_edit_never_replaces_an_unseen_change_silently(
+    three_nodes: Cluster,
+    client: Client,
+    monkeypatch: pytest.MonkeyPatch,
+    change: str,
+    is_during_the_edit: bool,
+    opens_with_a_quorum: bool,
+) -> None:
+    key = f"{change}-{is_during_the_edit:d}{opens_with_a_quorum:d}"
+    client.put(key, "old", w=3)
+    theirs = b"theirs" if change == "put" else None
+
+    def change_the_key() -> None:
+        client.put(key, theirs, w=3) if theirs else client.delete(key, w=3)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.edits.adopt(Draft(key, "mine", "", b"old"))
+        await press_until(dashboard, "b", f"unsaved edit of {key}")
+        if not is_during_the_edit:
+            change_the_key()
+        if not opens_with_a_quorum:
+            fail_once(monkeypatch, "read")
+        await press_until(dashboard, "u", f"{key} (unsaved edit)")
+        if is_during_the_edit:
+            change_the_key()
+        if is_during_the_edit and opens_with_a_quorum:
+            await press_until(dashboard, "ctrl+s", "kept as a sibling")
+            assert {version.value for version in client.get(key).siblings} == {b"mine", theirs}
+        else:
+            await press_until(dashboard, "ctrl+s", "since this edit began")
+            assert client.get(key).value == theirs
+            await press_until(dashboard, "y", f"wrote {key}")
+            assert client.get(key).value == b"mine"
+
+    run_on(three_nodes, scenario)
+
+
+def test_the_resumed_edit_of_a_deleted_set_adds_only_its_new_elements(
+    three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.set_add("tags", "a", "b", w=3)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        fail_once(monkeypatch, "write")
+        await edit(dashboard, "tags")
+        await press_until(dashboard, "c enter ctrl+s", "no quorum")
+        client.delete("tags", w=3)
+        await press_until(dashboard, "u", "tags (unsaved edit)")
+        await press_until(dashboard, "ctrl+s", "since this edit began")
+        await press_until(dashboard, "y", "wrote tags")
+        assert list(client.get("tags").elements) == [b"c"]
+
+    run_on(three_nodes, scenario)
+
+
+def test_a_resumed_edit_shows_the_stored_ttl(three_nodes: Cluster, client: Client) -> None:
+    client.put("lease", "old", ttl_s=3600, w=3)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.edits.adopt(Draft("lease", "mine", "", b"old"))
+        await press_until(dashboard, "b u", "lease (unsaved edit)")
+        assert re.search(r"TTL +(1h|59m).*empty keeps it", dashboard.text)
+
+    run_on(three_nodes, scenario)
+
+
 def test_a_quorum_error_ends_with_the_outage(
     three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -160,6 +230,7 @@ def test_a_draft_opens_without_a_quorum_and_asks_before_it_replaces_another_type
         await press_until(dashboard, "b", "unsaved edit of retyped")
         fail_once(monkeypatch, "read")
         await press_until(dashboard, "u", "retyped (unsaved edit)")
+        fail_once(monkeypatch, "read")
         await press_until(dashboard, "x ctrl+s", "no quorum")
         await press_until(dashboard, "u", "xtext")
         await press_until(dashboard, "ctrl+s", "has changed since this edit began")

@@ -61,7 +61,7 @@ def test_resolve_previews_detects_concurrent_changes_and_keeps_edits() -> None:
         assert "qapple" in dashboard.text, "the edit must be preserved"
         dashboard.cluster.stored = dict(CART_SIBLINGS)
         edited = ("put", "cart:7", b"qapple\nbread\nmilk\n")
-        await dashboard.play(("ctrl+s", edited, "resolved the siblings of cart:7"))
+        await dashboard.play(("ctrl+s y", edited, "resolved the siblings of cart:7"))
         dashboard.cluster.stored = {("n3", 2): None, ("n5", 1): b"Ada"}
         await dashboard.press("down", "t")
         assert "keep  n5:1" in dashboard.text, "the tombstone must not be the default"
