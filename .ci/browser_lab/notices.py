@@ -25,7 +25,7 @@ def license_notices(scratch: Path) -> str:
             for file in wheel.files or ()
             if file.name.startswith(("LICENSE", "COPYING", "NOTICE"))
         ]
-    parts = ["The kvctl lab and the site's search include:", "\n".join(f"* {name}" for name in files)]
+    parts = ["The kvctl lab and site include:", "\n".join(f"* {name}" for name in files)]
     for name, paths in files.items():
         if not paths:
             raise SystemExit(f"cannot bundle {name}: it has no license file")
