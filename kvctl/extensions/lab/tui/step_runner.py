@@ -119,14 +119,16 @@ class StepRunner:
             self._redraw(f"undid `{line}`", DIM)
 
     def submit(self, action: Action) -> None:
-        """Execute a dashboard action as a lab step.
+        """Execute a dashboard action as one lab step, or as one for each of its parts."""
+        for part in action.parts or (action,):
+            self._take_action(part)
+
+    def _take_action(self, action: Action) -> None:
+        """Execute a single action as a lab step.
 
         If the action is not available as a step, point the user to the closest equivalent.
         """
         match action.words:
-            case () if action.parts:
-                for part in action.parts:
-                    self.submit(part)
             case ("node", "add", *options):
                 self.try_take(" ".join(("add", *options)).removesuffix(" --plan"))
             case ("node", "rm", name, *_):
