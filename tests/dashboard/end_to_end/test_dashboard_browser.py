@@ -371,6 +371,8 @@ def test_the_edit_of_a_conflict_survives_a_reload(browse: Browse, cluster: Clust
             await browser.type("e")
             await browser.until(lambda text: "(unsaved edit)" in text)
             await browser.press_chord("s", ord("S"), ctrl=True)
+            await browser.until(lambda text: "replaces all 2 siblings" in text)
+            await browser.press("y")
             await browser.until(lambda text: "resolved the siblings" in text)
             assert "left unsaved" not in browser.text
             assert client.get("basket").value.startswith(b"tea ")
