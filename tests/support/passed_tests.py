@@ -27,7 +27,6 @@ class LeaveOutPassedTests:
             self._passed.append(report.nodeid)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        is_worker = hasattr(session.config, "workerinput")
-        if not is_worker and session.exitstatus == pytest.ExitCode.OK:
+        if not hasattr(session.config, "workerinput"):
             with self._path.open("a", encoding="utf-8") as file:
                 file.writelines(f"{test}\n" for test in self._passed)

@@ -101,6 +101,16 @@ def test_skipped_elsewhere(): pytest.skip("first run")
     assert passed(run(source, option, "--long")) == ["test_x[c]", "test_long[a]"]
 
 
+def test_a_failure_does_not_make_the_next_run_repeat_the_other_tests(run, tmp_path):
+    source = """
+def test_good(): pass
+def test_bad(): assert False
+"""
+    option = f"--passed-file={tmp_path}/passed"
+    assert passed(run(source, option)) == ["test_good"]
+    assert "1 failed, 1 deselected" in run(source, option).stdout
+
+
 def test_pytest_rewrites_the_assertions_of_users_but_not_those_of_kvctl(run):
     source = """
 def test_rewriting():
