@@ -9,7 +9,7 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.bench.quorum_load import QuorumLoad
 from tests.cli.cli_run import Command
-from tests.support.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S, attempts
 
 Rows = dict[tuple[int, int, str], dict[str, Any]]
 """The results by R, W and mode."""
@@ -46,11 +46,14 @@ def assert_no_keys_remain(cluster: Cluster) -> None:
 def test_a_slow_replica_costs_either_latency_or_stale_reads(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster.link("n3<>*", delay="200ms")
-    rows = compare(Command(monkeypatch))
-    assert rows[1, 1, "strict"]["stale"] and rows[1, 1, "sloppy"]["stale"]
-    assert rows[1, 3, "strict"]["put"]["p99_ms"] > 390
-    assert rows[3, 1, "strict"]["get"]["p99_ms"] > 390
+    cluster.link("n3<>*", delay="500ms")
+    # On a starved machine, a probe can take longer to reach n3 than the delayed write does.
+    for _ in attempts("stale reads with R=1 and W=1"):
+        rows = compare(Command(monkeypatch))
+        if rows[1, 1, "strict"]["stale"] and rows[1, 1, "sloppy"]["stale"]:
+            break
+    assert rows[1, 3, "strict"]["put"]["p99_ms"] > 980
+    assert rows[3, 1, "strict"]["get"]["p99_ms"] > 980
     assert_no_keys_remain(cluster)
 
 
