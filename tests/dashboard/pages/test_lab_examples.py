@@ -64,13 +64,19 @@ def test_the_conflicts_page_merges_lines() -> None:
     run_example("siblings", scenario)
 
 
-@pytest.mark.parametrize(("key", "values"), [("m", {"x", "y"}), ("t", {"y"})])
-def test_the_conflicts_page_resolves_every_marked_key(key: str, values: set[str]) -> None:
+def run_with_conflicts(**newest_values: str) -> Run:
+    """Return a run in which each key has the sibling `x`, and a newer one."""
     run = Run()
-    for name in ("cart", "list"):
-        for line in (f"put {name} x --blind", "settle", "time 1s", f"put {name} y --blind"):
+    for key, value in newest_values.items():
+        for line in (f"put {key} x --blind", "settle", "time 1s", f"put {key} {value} --blind"):
             run.take(line)
     run.take("settle")
+    return run
+
+
+@pytest.mark.parametrize(("key", "values"), [("m", {"x", "y"}), ("t", {"y"})])
+def test_the_conflicts_page_resolves_every_marked_key(key: str, values: set[str]) -> None:
+    run = run_with_conflicts(cart="y", list="y")
 
     async def scenario(lab: Dashboard) -> None:
         await lab.press("3")
@@ -81,6 +87,18 @@ def test_the_conflicts_page_resolves_every_marked_key(key: str, values: set[str]
         assert all(set(words[2].split()) == values for words in steps)
         await lab.play((":settle", None, ""))
         assert "no keys have siblings" in lab.text
+
+    run_app(scenario, LabApp(run, paints_per_s=0), (140, 40))
+
+
+def test_a_marked_key_that_cannot_be_resolved_keeps_its_message() -> None:
+    run = run_with_conflicts(cart="y" * 5000, list="y")
+
+    async def scenario(lab: Dashboard) -> None:
+        await lab.press("3")
+        await lab.look_up()
+        await lab.press("V", "t")
+        assert "write the key again" in lab.text and run.lines[-1] == "settle"
 
     run_app(scenario, LabApp(run, paints_per_s=0), (140, 40))
 

@@ -119,9 +119,15 @@ class StepRunner:
             self._redraw(f"undid `{line}`", DIM)
 
     def submit(self, action: Action) -> None:
-        """Execute a dashboard action as one lab step, or as one for each of its parts."""
+        """Execute a dashboard action as one lab step, or as one for each of its parts.
+
+        As on a real cluster, a part that fails stops the rest, so its message stays on screen.
+        """
         for part in action.parts or (action,):
+            steps_before = len(self._lab.history)
             self._take_action(part)
+            if len(self._lab.history) == steps_before:
+                break
 
     def _take_action(self, action: Action) -> None:
         """Execute a single action as a lab step.
