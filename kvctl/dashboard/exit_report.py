@@ -49,8 +49,8 @@ class Draft(msgspec.Struct, frozen=True):
     key: str
     text: str
     ttl: str
-    original: bytes
-    """The stored value at the start of the edit."""
+    original: bytes | None
+    """The stored value at the start of the edit, or None if the key did not exist."""
 
 
 class ExitNotice(msgspec.Struct, frozen=True):

@@ -363,7 +363,8 @@ class KeyBrowser(Dialog[BrowserPosition]):
             return
         if initial is None:
             base = seen if seen.type in typed_edits.HELP else None
-            initial = Edit(Draft(key, editable_text(seen), "", first_value(seen)), base)
+            original = first_value(seen) if seen.found else None
+            initial = Edit(Draft(key, editable_text(seen), "", original), base)
         expires_ms = seen.expires_ms
         left = None if expires_ms is None else format_time_left(expires_ms, self._cluster_now_ms)
         if edit := await self._run_editor(initial, left):
@@ -389,7 +390,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
             return f"The new value replaces all {len(seen.siblings)} siblings:"
         is_shown = self._details is not None and self._details.result is seen
         if not seen.found:
-            existed = bool(edit.draft.original) or edit.base is not None
+            existed = edit.draft.original is not None or edit.base is not None
             return _GONE_QUESTION if existed and not is_shown else ""
         is_known = first_value(seen) in (edit.draft.original, edit.draft.text.encode())
         if edit.data_type == seen.type and (is_shown or is_known or edit.base is not None):

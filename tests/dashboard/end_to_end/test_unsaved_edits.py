@@ -192,6 +192,37 @@ def test_the_resumed_edit_of_a_deleted_set_adds_only_its_new_elements(
     run_on(three_nodes, scenario)
 
 
+def test_the_resumed_edit_of_an_empty_value_asks_before_it_undoes_a_delete(
+    three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.put("flag", "", w=3)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        fail_once(monkeypatch, "write")
+        await edit(dashboard, "flag")
+        await press_until(dashboard, "x ctrl+s", "no quorum")
+        client.delete("flag", w=3)
+        await press_until(dashboard, "u", "flag (unsaved edit)")
+        await press_until(dashboard, "ctrl+s", "since this edit began")
+        assert not client.get("flag").found
+
+    run_on(three_nodes, scenario)
+
+
+def test_the_resumed_edit_of_a_new_key_is_saved_without_a_question(
+    three_nodes: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        fail_once(monkeypatch, "write")
+        await edit(dashboard, "fresh")
+        await press_until(dashboard, "x ctrl+s", "no quorum")
+        await press_until(dashboard, "u", "fresh (unsaved edit)")
+        await press_until(dashboard, "ctrl+s", "wrote fresh")
+        assert client.get("fresh").value == b"x"
+
+    run_on(three_nodes, scenario)
+
+
 def test_a_resumed_edit_shows_the_stored_ttl(three_nodes: Cluster, client: Client) -> None:
     client.put("lease", "old", ttl_s=3600, w=3)
 
