@@ -44,6 +44,8 @@ def outcome_of(reply: wire.ReplyMessage) -> str | None:
         return "ok"
     if reply.stopping or reply.busy or reply.size_bytes or reply.kind == FailureKind.NOT_OWNER:
         return None
+    if reply.cause == wire.FailureCause.STALE_TTL:  # The client resends the put with a new expiry.
+        return None
     if reply.relay:  # The client continues the scan on another node.
         return None
     return FAILURES.get(reply.kind, "ok")
