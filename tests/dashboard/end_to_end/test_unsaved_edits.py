@@ -130,7 +130,7 @@ def test_a_quit_reports_a_failed_save_and_hands_over_the_draft(
     run_on(three_nodes, scenario)
     assert notices == [
         *[ExitNotice("the save of quit failed: no quorum")] * is_saving,
-        ExitNotice("the edit of quit was left unsaved", draft=Draft("quit", "a", "", b"")),
+        ExitNotice("the edit of quit was left unsaved", draft=Draft("quit", "a", "", None)),
     ]
 
 
