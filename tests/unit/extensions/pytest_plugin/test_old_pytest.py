@@ -23,7 +23,8 @@ def register(manager, plugin, name=None, register=pluggy.PluginManager.register)
     return register(manager, plugin, name)
 
 pluggy.PluginManager.register = register
-sys.exit(pytest.main(["-q", "-p", "kvctl.extensions.pytest_plugin", "--kvctl-nodes", "1"]))
+options = ["-q", "--basetemp=tmp", "--kvctl-nodes=1"]
+sys.exit(pytest.main([*options, "-p", "kvctl.extensions.pytest_plugin"]))
 """
 TESTS = """
 from kvctl.extensions.pytest_plugin import factories
