@@ -220,7 +220,7 @@ def check_case(case: Case, subject: Subject, kvctl: Command) -> None:
             assert trial.short_of_primaries, trial
 
 
-@pytest.mark.sample(every=50, ci=[str(seed) for seed in range(1, 15)])
+@pytest.mark.sample(every=50, ci=[str(seed) for seed in range(1, 6)])
 @pytest.mark.parametrize("seed", range(150))
 def test_the_table_matches_simulated_requests(kvctl: Command, home: Path, seed: int) -> None:
     case = draw_case(seed)

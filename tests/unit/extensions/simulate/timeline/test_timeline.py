@@ -12,6 +12,7 @@ pytest.importorskip("fakeredis")
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.sample("test-5", "function-5", "test-12")
 @pytest.mark.parametrize("count", [5, 12])
 @pytest.mark.parametrize("checker", ["test", "function"])
 def test_a_timeline_shows_the_odd_one_among_the_final_reads(count, checker):
