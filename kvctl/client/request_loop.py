@@ -29,7 +29,7 @@ from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import concurrent_use_error
 from kvctl.client.hedging import ReadHedger
 from kvctl.client.outcome import Abandoned, abandon_request, request_error
-from kvctl.client.request import Pending, PendingHealthCheck
+from kvctl.client.request import Pending, PendingHealthCheck, PendingTime
 from kvctl.client.request_states import ASSIGNED, DONE
 from kvctl.client.routing import CONGESTION_MIN_REQUESTS
 from kvctl.client.slow_nodes import SlowNodeDetector
@@ -44,6 +44,8 @@ if TYPE_CHECKING:
     from kvctl.client.primary_search import PrimarySearch
 
 SWEEP_INTERVAL_S = 0.05
+_INTERNAL_REQUESTS = (PendingHealthCheck, PendingTime)
+"""The requests that the client sends for its own purposes, and therefore does not remember."""
 
 
 class RequestLoop(ReadHedger, TimeoutHandler):
@@ -94,7 +96,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             pending.follow_clock(self.clock)
         request_id = pending.request.id
         self._in_flight[request_id] = pending
-        if self.remembered is not None and not isinstance(pending, PendingHealthCheck):
+        if self.remembered is not None and not isinstance(pending, _INTERNAL_REQUESTS):
             self.remembered.append(pending)
         write_order = self.router.write_order
         if write_order.blocked_keys and write_order.hold(pending):

@@ -5,6 +5,7 @@ from contextlib import ExitStack
 import msgspec
 import pytest
 
+from kvctl.client.client import request_cluster_time
 from kvctl.extensions.simulated_cluster.driver import Driver
 from kvctl.transfer import backup
 from kvctl.transfer.backup import read_manifest, write_backup
@@ -232,6 +233,14 @@ def test_backup_without_a_readable_manifest_is_rejected(tmp_path, manifest):
         (tmp_path / backup.MANIFEST_FILE).write_bytes(manifest)
     with pytest.raises(InvalidRequestError, match="corrupt" if manifest else "complete"):
         read_manifest(tmp_path)
+
+
+def test_a_request_for_the_cluster_time_is_not_remembered(up):
+    _, client = up()
+    client.remember(10)
+    client.put("k", "v")
+    assert request_cluster_time(client).result()
+    assert [pending.key for pending in client.remembered] == [b"k"]
 
 
 @pytest.mark.parametrize(("limit", "size"), [("PREFETCH_KEYS", 2), ("BYTES_MAX", 1)])
