@@ -44,8 +44,8 @@ if TYPE_CHECKING:
     from kvctl.client.primary_search import PrimarySearch
 
 SWEEP_INTERVAL_S = 0.05
-_INTERNAL_REQUESTS = (PendingHealthCheck, PendingTime)
-"""The requests that the client sends for its own purposes, and therefore does not remember."""
+_PROBES = (PendingHealthCheck, PendingTime)
+"""The reads that the client sends for its own purposes, and therefore does not remember."""
 
 
 class RequestLoop(ReadHedger, TimeoutHandler):
@@ -96,7 +96,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
             pending.follow_clock(self.clock)
         request_id = pending.request.id
         self._in_flight[request_id] = pending
-        if self.remembered is not None and not isinstance(pending, _INTERNAL_REQUESTS):
+        if self.remembered is not None and not isinstance(pending, _PROBES):
             self.remembered.append(pending)
         write_order = self.router.write_order
         if write_order.blocked_keys and write_order.hold(pending):

@@ -1,7 +1,10 @@
 """Tests for the time by which a load skips expired records."""
 
+from unittest.mock import Mock
+
 import pytest
 
+from kvctl.client.client import request_cluster_time
 from kvctl.errors import ClusterUnreachableError
 from kvctl.extensions.simulated_cluster.client_links import StreamFault
 from kvctl.transfer.writes.store_clock import REFRESH_S, StoreClock
@@ -13,13 +16,14 @@ def store(tmp_path) -> SimulatedStore:
     return SimulatedStore(tmp_path)
 
 
-def test_the_time_is_requested_once_per_interval_and_follows_a_jump(store):
-    clock, client = StoreClock(store.client), store.client
-    client.remember(10)
+def test_the_time_is_requested_once_per_interval_and_follows_a_jump(store, monkeypatch):
+    request = Mock(wraps=request_cluster_time)
+    monkeypatch.setattr("kvctl.transfer.writes.store_clock.request_cluster_time", request)
+    clock = StoreClock(store.client)
     for _ in range(3):
         assert clock.now_ms() == pytest.approx(store.nodes.wall_ms, abs=5)
         store.nodes.run_for(REFRESH_S / 4)
-    assert len(client.remembered) == 1
+    assert request.call_count == 1
     store.nodes.suspend_machine(3_600_000)
     store.nodes.run_for(REFRESH_S / 2)
     assert clock.now_ms() == pytest.approx(store.nodes.wall_ms, abs=5)
